@@ -141,8 +141,8 @@ func (c *Core) authenticateRequester(at *state.Chain, r *Request, now time.Time)
 }
 
 // checkWatchable rejects the watch of something that requires approval.
-func checkWatchable(v *state.View, t *mount.Target, op *Op) error {
-	if len(op.controls) > 0 || guard.ReadNeedsApproval(v, t.Mount, t.Rest) {
+func (c *call) checkWatchable(v *state.View, now time.Time, t *mount.Target, op *Op) error {
+	if len(op.controls) > 0 || len(c.core.guard.RequirementsFor(v, now, c.identity, guard.Reading(v, t.Mount, t.Rest))) > 0 {
 		return fault.New(fault.Denied, "%s requires approval, so it cannot be watched; read it with --request-approval REASON", op.Path)
 	}
 	return nil

@@ -213,7 +213,7 @@ func (c *Core) buildCredential() {
 	c.leases = lease.New(c.host, c.mounts, c.tokens, c.intents, c.quotas)
 	c.inventory = inventory.New(c.host, c.mounts, c.intents, &c.feed)
 	c.variables = &variables.Store{Mounts: c.mounts, Guard: c.guard, Inventory: c.inventory, Readers: c.readers, Policies: &c.access}
-	c.guard.IncludersOf = c.variables.IncludersOf
+	c.guard.IncludersOf, c.guard.IsReferrer = c.variables.IncludersOf, c.variables.IsReferrer
 	c.readers.Dependents, c.readers.NewestBetween = c.variables.DependentsAt, c.variables.NewestBetween
 	c.readers.NameOfPerson = func(v *state.View, id string) string { return c.people().NameOfPerson(v, id) }
 	c.inventory.Referenced = c.variables.Referenced

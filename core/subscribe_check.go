@@ -133,7 +133,7 @@ func (c *call) authorizeSubscribed(a *attempt, x *candidate) error {
 	case c.hasLimitedUses():
 		err = errLimitedUses
 	default:
-		err = checkWatchable(v, &t, op)
+		err = c.checkWatchable(v, a.now, &t, op)
 	}
 	if err != nil && x.mountType != "kv" { // the client's own read can spend a use or an approval
 		return errNotPushed

@@ -226,14 +226,14 @@ func (w *watcher) authorize(ctx context.Context) (*watchGrant, error) {
 		if g.view.RevisionOf(record); w.Prefix { // the lookup makes the record a dependency
 			g.view.DependOnPrefix(strings.TrimSuffix(record, "/") + "/")
 		}
-		return checkWatchable(g.view, t, op)
+		return c.checkWatchable(g.view, a.now, t, op)
 	})
 }
 
 func isWatchDenied(c *call, a *attempt) bool {
 	op := &c.request.Ops[0]
 	t := c.core.mounts.Watched(a.tx.View, op.Verb, op.Path)
-	return t == nil || c.permit(a, *t, true, op) != nil || checkWatchable(a.tx.View, t, op) != nil
+	return t == nil || c.permit(a, *t, true, op) != nil || c.checkWatchable(a.tx.View, a.now, t, op) != nil
 }
 
 func (w *watcher) tell(ctx context.Context, m *mount.Mount, e state.Event) error {

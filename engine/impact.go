@@ -68,6 +68,9 @@ type Subject struct {
 	Only Labels
 	// Namespace says that Path is the name of a child namespace.
 	Namespace bool
+	// ByService says that a service works on a scheduled secret, which then inherits no approvals
+	// from variables.
+	ByService bool
 	// Implies are the ordinary requests with the same effect. Core authorizes and audits each.
 	Implies []ImpliedRequest
 }

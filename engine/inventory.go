@@ -173,8 +173,8 @@ type Entry struct {
 	Scheduled time.Time
 	// Failure says why the engine's own last rotation failed, and Warning what it could not verify.
 	Failure, Warning string
-	// NotGenerable says why Values.Generate cannot replace the value. Foreign says that it could,
-	// but that another system has probably issued the value.
+	// NotGenerable says why Values.Generate cannot replace the value. Foreign says that Conclave
+	// did not generate it, so another system can depend on it.
 	NotGenerable string
 	Foreign      bool
 	// IssuedElsewhere says that a new version revokes nothing.

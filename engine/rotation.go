@@ -87,8 +87,8 @@ type Values struct {
 	Declarations func(*Call) (map[string]string, error)
 	// VariableHistory returns the changes of one variable, or of all for "".
 	VariableHistory func(call *Call, name string) (*conclavev1.VariableHistory, error)
-	// Annotate stores the note and the declared kind of a variable.
-	Annotate func(call *Call, in *conclavev1.AnnotateVariableRequest) error
+	// Annotate stores the note and the declared kind of variables.
+	Annotate func(call *Call, all ...*conclavev1.AnnotateVariableRequest) error
 	// SetCustom changes some keys of the custom metadata. An empty value removes its key.
 	SetCustom func(call *Call, fields map[string]string) error
 	// PutReferences writes a version with these references. Other writes keep the present ones.

@@ -159,6 +159,9 @@ func (m *model) addSecrets(in *scenario.Stage, directories ...string) {
 			name, own := fmt.Sprint(directory, "/", i), m.labels()
 			c := m.addStored(in, "kv/"+name, "kv/data/"+name, own.or(inherited), `{"data": {"password": %q}}`)
 			in.Op(engine.Write, "kv/metadata/"+name, `{"class": "password", `+own.json()+`}`)
+			if directory == "app" { // the others are not generated, so a generate policy skips them
+				in.Must(engine.Write, "kv/data/"+name, scenario.Classed(cryptorand.Text(), conclavev1.Class_CLASS_PASSWORD))
+			}
 			if directory != "vendor" {
 				continue
 			}
@@ -269,15 +272,17 @@ func (v *modelVendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.hanging.Add(1)
 		<-r.Context().Done()
 		v.hanging.Add(-1)
+	case "":
+		scenario.Acknowledge(w, body)
 	default:
 		_, _ = io.WriteString(w, result)
 	}
 }
 
-// serve returns a fault, or does the step and returns the response.
+// serve returns a fault, or does the step and returns the response, or "" for the usual one.
 func (v *modelVendor) serve(body []byte) string {
 	var in struct {
-		Step, Path      string
+		ID, Step, Path  string
 		Pending, Former struct{ Password string }
 	}
 	if json.Unmarshal(body, &in) != nil {
@@ -300,9 +305,9 @@ func (v *modelVendor) serve(body []byte) string {
 	case "finish":
 		if strings.HasSuffix(in.Path, "/0") { // the tokens that were issued with this key live on
 			v.until[in.Former.Password] = v.now().Add(3 * time.Minute).Truncate(time.Second)
-			return fmt.Sprintf(`{"accepted_until": %q}`, v.until[in.Former.Password].Format(time.RFC3339))
+			return fmt.Sprintf(`{"id": %q, "accepted_until": %q}`, in.ID, v.until[in.Former.Password].Format(time.RFC3339))
 		}
 		delete(v.until, in.Former.Password)
 	}
-	return "{}"
+	return ""
 }

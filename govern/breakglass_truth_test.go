@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -120,7 +119,7 @@ func TestOrdersSuspendTheWebhooksOfTheirTargets(t *testing.T) {
 			r := scenario.NewIncident(t)
 			r.Policy("lead", `path "sys/webhooks/*" { capabilities = ["update", "sudo"] }
 				path "sys/rotation/policies/*" { capabilities = ["update", "sudo"] }`)
-			lead, service := r.NamedToken("lead", "lead", "ci"), scenario.Receive(t, nil)
+			lead, service := r.NamedToken("lead", "lead", "ci"), scenario.ReceiveSteps(t)
 			by := map[bool]*scenario.Stage{true: r.By(lead.Token), false: r.Stage}
 			by[c.hook].AddWebhook("theirs", service.URL+"/private")
 			by[c.policy].Op(engine.Write, "sys/rotation/policies/theirs", `{"path": "secret/ci/prod", "max_age": "900d", "rotator": "webhook", "webhook": "theirs"}`)
@@ -149,15 +148,21 @@ func TestLockListsPoliciesThatStillSendValues(t *testing.T) {
 	}
 }
 
-// withService has a service rotate secret/web/. Respond returns the status and body for a step.
+// withService has a service rotate secret/web/. Respond returns the status for a step, and
+// further fields of the response.
 func withService(r *scenario.Incident, respond func(step string) (int, string)) *scenario.Incident {
 	var service *scenario.Receiver
 	service = scenario.Receive(r.TB.(*testing.T), func(w http.ResponseWriter, _ *http.Request, n int) {
-		var in struct{ Step string }
+		var in struct {
+			ID, Step string
+			Pending  json.RawMessage
+		}
 		_ = json.Unmarshal([]byte(service.All()[n-1].Body), &in)
 		status, body := respond(in.Step)
+		response := map[string]any{"id": in.ID, "pending": in.Pending}
+		_ = json.Unmarshal([]byte(body), &response) // an empty body adds nothing
 		w.WriteHeader(status)
-		_, _ = io.WriteString(w, body)
+		_ = json.NewEncoder(w).Encode(response)
 	})
 	r.AddWebhook("keys", service.URL)
 	r.Op(engine.Write, "sys/rotation/policies/web", `{"path": "secret/web/*", "max_age": "90d", "rotator": "webhook", "webhook": "keys"}`)

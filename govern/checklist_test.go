@@ -186,7 +186,7 @@ func TestAReminderIsNoRotation(t *testing.T) {
 	s.Write("secret/data/db", `{"data": {"password": "example-password-0123456789"}}`)
 	s.Write("secret/metadata/db", `{"class": "password"}`)
 	for policy, want := range map[string]string{`"rotator": ""`: "rotates 0 of 1", `"rotator": "generate"`: "rotates 1 of 1"} {
-		s.Write("sys/rotation/policies/all", `{"path": "secret/*", "class": "password", "max_age": "240h", %s}`, policy)
+		s.Write("sys/rotation/policies/all", `{"path": "secret/db", "class": "password", "max_age": "240h", %s}`, policy)
 		if notes := fmt.Sprint(stepOf(s, "rotation").Notes); !strings.Contains(notes, want) {
 			t.Errorf("with %s: %s", policy, notes)
 		}

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -160,8 +161,11 @@ func TestAWebhookSetsNoValueThatAFileCannotHold(t *testing.T) {
 	t.Parallel()
 	s, k := scenario.New(t).Unseal(), &scenario.Rotator{Password: "first"}
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		k.ServeHTTP(httptest.NewRecorder(), r)
-		_, _ = fmt.Fprint(w, `{"pending": {"password": "second!"}}`)
+		response := httptest.NewRecorder()
+		k.ServeHTTP(response, r)
+		var step struct{ ID string }
+		_ = json.Unmarshal(response.Body.Bytes(), &step)
+		_, _ = fmt.Fprintf(w, `{"id": %q, "pending": {"password": "second!"}}`, step.ID)
 	}))
 	defer issuer.Close()
 	s.Op(engine.Write, "sys/webhooks/keys", `{"url": "`+issuer.URL+`", "allow_loopback": true}`)

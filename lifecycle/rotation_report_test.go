@@ -96,9 +96,8 @@ func TestRotationReport(t *testing.T) {
 				about.Expires = timestamppb.New(expires)
 			}
 		}
-		version := &conclavev1.Version{Version: 1, Created: timestamppb.New(in("-" + f[4]))}
-		s.Must(engine.Write, "secret/history/"+f[0], &conclavev1.HistoryRequest{
-			Versions: []*conclavev1.HistoryRequest_Entry{{Version: version, Value: example(t, key, c, expires)}}, Metadata: about,
+		s.Must(engine.Write, "secret/data/"+f[0], &conclavev1.PutRequest{
+			Value: example(t, key, c, expires), Metadata: about, Changed: timestamppb.New(in("-" + f[4])), Generated: c == conclavev1.Class_CLASS_PASSWORD,
 		})
 		if f[7] != "" {
 			s.Op(engine.Write, "sys/rotation/exceptions/secret/"+f[0], `{"reason": "the vendor does it", "expires": "`+in("9").UTC().Format(time.RFC3339)+`"}`)

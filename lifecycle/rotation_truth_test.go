@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -39,17 +40,24 @@ func wantValue(s *scenario.Stage, path, stage, want string) {
 	}
 }
 
-// rotatedBy returns a stage whose secret "key" is rotated by a service.
-func rotatedBy(t *testing.T, more string, respond func(w http.ResponseWriter, step stepRequest)) (*scenario.Stage, *scenario.Receiver) {
+// rotatedBy returns a stage whose secret "key" is rotated by a service. That acknowledges each step
+// for which respond writes no body.
+func rotatedBy(t *testing.T, respond func(w http.ResponseWriter, step stepRequest)) (*scenario.Stage, *scenario.Receiver) {
 	s := scenario.New(t).Unseal()
 	var service atomic.Pointer[scenario.Receiver]
 	service.Store(scenario.Receive(t, func(w http.ResponseWriter, _ *http.Request, n int) {
 		var step stepRequest
-		_ = json.Unmarshal([]byte(service.Load().All()[n-1].Body), &step)
-		respond(w, step)
+		request, response := []byte(service.Load().All()[n-1].Body), httptest.NewRecorder()
+		_ = json.Unmarshal(request, &step)
+		respond(response, step)
+		if response.Body.Len() == 0 {
+			scenario.Acknowledge(response, request)
+		}
+		w.WriteHeader(response.Code)
+		_, _ = io.WriteString(w, strings.ReplaceAll(response.Body.String(), `"ID"`, `"`+step.ID+`"`))
 	}))
 	s.AddWebhook("keys", service.Load().URL)
-	s.Op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"`+more+`}`)
+	s.Op(engine.Write, "sys/rotation/policies/keys", `{"path": "secret/*", "max_age": "30d", "rotator": "webhook", "webhook": "keys"}`)
 	s.Must(engine.Write, "secret/data/key", scenario.Classed("first", conclavev1.Class_CLASS_PASSWORD))
 	return s, service.Load()
 }
@@ -66,7 +74,7 @@ func TestARejectedRevocationIsRetried(t *testing.T) {
 	var rejects atomic.Bool
 	var revoked atomic.Value
 	rejects.Store(true)
-	s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+	s, _ := rotatedBy(t, func(w http.ResponseWriter, r stepRequest) {
 		if r.Step == "finish" && rejects.Load() {
 			w.WriteHeader(http.StatusUnauthorized)
 		} else if r.Step == "finish" {
@@ -90,7 +98,7 @@ func TestARejectedRevocationIsRetried(t *testing.T) {
 // A revocation that is always rejected must not keep the current value from being rotated.
 func TestTheNextRotationSupersedesARejectedRevocation(t *testing.T) {
 	t.Parallel()
-	s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+	s, _ := rotatedBy(t, func(w http.ResponseWriter, r stepRequest) {
 		if r.Former.Password == "first" {
 			w.WriteHeader(http.StatusNotFound)
 		}
@@ -108,7 +116,7 @@ func TestAStuckRotationCanBeCanceled(t *testing.T) {
 	for _, step := range []string{"create", "set", "finish"} {
 		t.Run(step, func(t *testing.T) {
 			t.Parallel()
-			s, _ := rotatedBy(t, "", func(w http.ResponseWriter, r stepRequest) {
+			s, _ := rotatedBy(t, func(w http.ResponseWriter, r stepRequest) {
 				if r.Step == step {
 					w.WriteHeader(http.StatusServiceUnavailable)
 				}
@@ -136,20 +144,19 @@ func TestAStuckRotationCanBeCanceled(t *testing.T) {
 // Any response with the status 200 promoted a random value that no target knew.
 func TestAResponseThatCannotBeReadPromotesNothing(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ policy, response, failure string }{
-		"a page":         {"", "<html>Please sign in</html>", "HTML"},
-		"another field":  {"", `{"value": {"password": "issued"}}`, `must be in "pending"`},
-		"cut off":        {"", `{"pending": {"password": "iss`, "not a valid JSON"},
-		"the same value": {"", `{"pending": {"password":"first", "user":"app"}}`, "same secret"},
-		"strict, empty":  {`, "strict": true`, "", "not a valid JSON"},
-		"strict, no ID":  {`, "strict": true`, `{"pending": {"password": "issued"}}`, `lacks the "id"`},
-		"strict, no key": {`, "strict": true`, `{"id": "ID"}`, `no "pending"`},
+	for name, c := range map[string]struct{ response, failure string }{
+		"a page":         {"<html>Please sign in</html>", "HTML"},
+		"another field":  {`{"id": "ID", "value": {"password": "issued"}}`, `no "pending"`},
+		"cut off":        {`{"id": "ID", "pending": {"password": "iss`, "not a valid JSON"},
+		"the same value": {`{"id": "ID", "pending": {"password":"first", "user":"app"}}`, "same secret"},
+		"blank":          {"\n", "not a valid JSON"},
+		"text":           {"ok", "not a valid JSON"},
+		"no ID":          {`{"pending": {"password": "issued"}}`, `lacks the "id"`},
+		"no value":       {`{"id": "ID"}`, `no "pending"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, _ := rotatedBy(t, c.policy, func(w http.ResponseWriter, r stepRequest) {
-				_, _ = io.WriteString(w, strings.ReplaceAll(c.response, "ID", r.ID))
-			})
+			s, _ := rotatedBy(t, func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, c.response) })
 			s.Op(engine.Write, "sys/rotation/rotate/secret/key", "")
 			awaitState(s, "key", "failure", c.failure)
 			wantValue(s, "key", "current", "first")
@@ -160,7 +167,9 @@ func TestAResponseThatCannotBeReadPromotesNothing(t *testing.T) {
 // Clients of AWS would get raw bytes as SecretBinary.
 func TestWebhookKeepsAPlainString(t *testing.T) {
 	t.Parallel()
-	s, service := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, `{"pending": "issued"}`) })
+	s, service := rotatedBy(t, func(w http.ResponseWriter, _ stepRequest) {
+		_, _ = io.WriteString(w, `{"id": "ID", "pending": "issued"}`)
+	})
 	s.Must(engine.Write, "secret/data/key", &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"value":"old"}`)}}})
 	s.Op(engine.Write, "sys/rotation/rotate/secret/key", "")
 	s.AwaitStep("key", "grace")
@@ -183,8 +192,8 @@ func TestWebhookKeepsAPlainString(t *testing.T) {
 
 func TestWebhookCannotChangeTheFormOfAPlainString(t *testing.T) {
 	t.Parallel()
-	for _, response := range []string{`{"pending": {"password": "issued"}}`, `{"pending": {"base64": "bmV3"}}`} {
-		s, _ := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, response) })
+	for _, response := range []string{`{"id": "ID", "pending": {"password": "issued"}}`, `{"id": "ID", "pending": {"base64": "bmV3"}}`} {
+		s, _ := rotatedBy(t, func(w http.ResponseWriter, _ stepRequest) { _, _ = io.WriteString(w, response) })
 		s.Must(engine.Write, "secret/data/key", &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"value":"old"}`)}}})
 		s.Op(engine.Write, "sys/rotation/rotate/secret/key", "")
 		awaitState(s, "key", "failure", "must return a string")
@@ -195,11 +204,10 @@ func TestWebhookCannotChangeTheFormOfAPlainString(t *testing.T) {
 func TestARepeatedStepIsTheSameRequest(t *testing.T) {
 	t.Parallel()
 	var lost atomic.Bool
-	s, service := rotatedBy(t, "", func(w http.ResponseWriter, _ stepRequest) {
+	s, service := rotatedBy(t, func(w http.ResponseWriter, _ stepRequest) {
 		if !lost.Swap(true) {
 			w.WriteHeader(http.StatusBadGateway)
 		}
-		_, _ = io.WriteString(w, "ok") // which a released service may respond
 	})
 	s.Op(engine.Write, "sys/rotation/rotate/secret/key", "")
 	awaitState(s, "key", "failure", "status 502")
@@ -221,13 +229,15 @@ func TestGenerateSkipsWhatOthersHaveIssued(t *testing.T) {
 		})
 	}
 	write("vendor", conclavev1.Class_CLASS_API_KEY, "issued", false)
+	write("smtp", conclavev1.Class_CLASS_PASSWORD, "issued", false)
+	write("records", conclavev1.Class_CLASS_ENCRYPTION_KEY, strings.Repeat("ab", 32), false)
 	write("own", conclavev1.Class_CLASS_API_KEY, "random", true)
 	write("public", conclavev1.Class_CLASS_SSH_KEY, "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI"+strings.Repeat("A", 43), false)
 	s.Op(engine.Write, "sys/rotation/policies/keys", `{"class": "api-key", "max_age": "30d"}`)
 	s.Advance(100 * 24 * time.Hour)
 	const policy = `{"path": "secret/app/*", "max_age": "90d", "rotator": "generate"}`
 	preview := s.Op(engine.Write, "sys/rotation/policies/app/preview", policy)
-	for group, want := range map[string]string{"applies": "own public vendor", "rotates": "own", "takes": "own vendor", "weakens": "own vendor", "skips": "public vendor"} {
+	for group, want := range map[string]string{"applies": "own public records smtp vendor", "rotates": "own", "takes": "own vendor", "weakens": "own vendor", "skips": "public records smtp vendor"} {
 		var got []string
 		for _, x := range preview[group].(map[string]any)["secrets"].([]any) {
 			got = append(got, strings.TrimPrefix(x.(map[string]any)["path"].(string), "secret/app/"))
@@ -246,8 +256,20 @@ func TestGenerateSkipsWhatOthersHaveIssued(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
-	s.Op(engine.Write, "sys/rotation/policies/app", `{"class": "api-key"}`)
-	s.AwaitStep("app/vendor", "grace")
+	for name, class := range map[string]string{"vendor": "api-key", "smtp": "password", "records": "encryption-key"} {
+		rejects := func() {
+			t.Helper()
+			s.Rejects(engine.Write, "sys/rotation/rotate/secret/app/"+name, "", "path=secret/app/"+name+" class="+class)
+		}
+		s.Write("sys/rotation/policies/app", `{"class": %q}`, class)
+		rejects()
+		s.Write("sys/rotation/policies/"+name, `{"path": "secret/app/%s", "max_age": "90d", "rotator": "generate"}`, name)
+		if class == "api-key" { // 0.7.0 skipped it, so an upgrade must not replace it
+			rejects()
+			s.Write("sys/rotation/policies/"+name, `{"class": %q}`, class)
+		}
+		s.AwaitStep("app/"+name, "grace")
+	}
 }
 
 // Any write made an old password look just rotated.
@@ -380,7 +402,7 @@ func TestAPolicyIsBoundToItsWebhook(t *testing.T) {
 		t.Run(fmt.Sprint("begun=", begun), func(t *testing.T) {
 			t.Parallel()
 			s, _ := scenario.NewWithRotator(t)
-			elsewhere := scenario.Receive(t, nil)
+			elsewhere := scenario.ReceiveSteps(t)
 			if begun {
 				s.Op(engine.Write, "sys/rotation/rotate/secret/key", "")
 			}

@@ -46,7 +46,7 @@ func TestRotationsAreAnnounced(t *testing.T) {
 	s.Write(dev, setURL)
 	s.Write("secret/metadata/web/shared/dev/db", `{"class": "password"}`)
 	s.AddWebhook("team", "http://127.0.0.1:1/", "variables.changed")
-	s.Write("sys/rotation/policies/db", `{"path": "secret/web/shared/*", "max_age": "90d", "rotator": "generate"}`)
+	s.Write("sys/rotation/policies/db", `{"path": "secret/web/shared/dev/db", "max_age": "90d", "rotator": "generate"}`)
 	defer s.RunJobs("rotation-steps", "intents")()
 	s.Write("sys/rotation/rotate/secret/web/shared/dev/db", `{}`)
 	testwait.Eventually(t, func() error {

@@ -164,3 +164,22 @@ func TestRandomSchedule(t *testing.T) {
 		after(31, false)
 	})
 }
+
+// A random value replaced a leaked key of a vendor, which cleared its mark and revoked nothing.
+func TestRandomRejectsTheKeysOfIssuers(t *testing.T) {
+	s := newService(t)
+	for _, prefix := range []string{"sk_live_", "rk_test_", "whsec_", "ghp_", "github_pat_", "glpat-", "xoxb-", "SG.", "AIza", "sk-proj-", "npm_", "eyJh.eyJz."} {
+		s.setText("VENDOR", prefix+firstKey)
+		for route, input := range map[string]string{"VENDOR": `{"rotator": "random", "compromised": true}`, "VENDOR/schedule": `{"rotator": "random"}`} {
+			s.Rejects(engine.Write, rotations+route, input, "another system issues")
+		}
+	}
+	s.expect(s.referenceTexts(), "[]")
+
+	s.setText("SESSION", firstKey)
+	s.Write(rotations+"SESSION/schedule", `{"rotator": "random", "every": "30d"}`)
+	s.Write("secret/data/web/orders/dev/SESSION", `{"data": {"value": %q}}`, "sk_live_"+firstKey)
+	s.Write("sys/rotation/rotate/secret/web/orders/dev/SESSION", "{}")
+	awaitState(s.Stage, "web/orders/dev/SESSION", "failure", "another system issues")
+	s.expect(s.moved("SESSION"), "sk_live_")
+}

@@ -56,6 +56,20 @@ type change struct {
 	next string
 }
 
+// hideCredentials covers a credential that gets a new name and a new value, which the server cannot
+// recognize as renamed.
+func (c change) hideCredentials(plan *conclavev1.VariableChanges) {
+	isCredential := map[any]bool{}
+	for _, in := range c.annotations {
+		isCredential[in["variable"]] = in["declared"] == "credential"
+	}
+	for _, e := range entriesOf(plan) {
+		if isCredential[e.Name] && !e.Reference {
+			e.After = nil
+		}
+	}
+}
+
 func digestOf(shown ...any) string { return fmt.Sprintf("%x", sha256.Sum256(encode(shown))) }
 
 // reviewAndSave shows what a change does, and saves or proposes it once the person has confirmed
@@ -74,6 +88,7 @@ func (r *request) reviewAndSave(e environment, form *view.Form, c change) error 
 	for i, note := range plan.Notes {
 		plan.Notes[i] = r.addressed(note)
 	}
+	c.hideCredentials(plan)
 	digest := digestOf(c.typed, entriesOf(plan), plan.Granted)
 	review := &view.Review{
 		Title: "Changes to " + e.title(), Blocks: append(warnings(c.warnings), changeView(plan, nil)...), Button: "Save to " + e.Name,

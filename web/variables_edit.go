@@ -273,8 +273,12 @@ func (ed *editor) change() (change, error) {
 			c.warnings = append(c.warnings, advice)
 		}
 		if old := ed.env.variable(row.Was.Name); row.Name != row.Was.Name && old.GetNote()+old.GetDeclared() != "" {
-			c.annotations = append(c.annotations, fields{"variable": row.Name, "note": old.GetNote(), "declared": old.GetDeclared()})
-			warn(ed.proposes(ed.env), "does not get the note or declared kind of "+row.Was.Name+" through a proposal.")
+			annotation := fields{"variable": row.Name, "note": old.GetNote()}
+			if old.GetDeclared() != "" { // an empty one would remove what the server has carried over
+				annotation["declared"] = old.GetDeclared()
+			}
+			c.annotations = append(c.annotations, annotation)
+			warn(ed.proposes(ed.env), "does not get the annotations of "+row.Was.Name+" through a proposal, except that an unchanged credential stays one.")
 		}
 		set[row.Name] = v
 		delete(unset, row.Name)

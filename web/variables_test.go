@@ -144,3 +144,18 @@ func TestTeamSchedulesARotation(t *testing.T) {
 		follow("Rotate").submit("Pause").shows("Paused the schedule").hides("Next automatic rotation").
 		follow("Rotate").submit("Stop schedule").shows("Stopped the schedule").hides("Every 30d", "On request")
 }
+
+// The review of a rename printed the value, and a promotion showed it to the destination's viewers.
+func TestADeclaredCredentialStaysHidden(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	v := w.withService()
+	const dev, value = "sys/variables/web/orders/dev", "plain-words"
+	w.write(dev, fields{"set": []fields{{"name": "VENDOR_NAME", "value": value}}})
+	w.write(dev+"/annotate", fields{"variable": "VENDOR_NAME", "declared": "credential"})
+	v.get(orders).follow("Promote VENDOR_NAME to staging").review().hides(value).submit("Save to staging").shows("added VENDOR_NAME")
+	v.get(orders).hides(value)
+	editor := v.get("services/variable?service=web/orders&env=staging")
+	editor.review("Name of VENDOR_NAME", "OTHER_NAME").shows("Save to staging").hides(value).submit("Save to staging").shows("added OTHER_NAME")
+	v.get(orders).shows("OTHER_NAME").hides(value)
+}

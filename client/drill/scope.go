@@ -74,7 +74,7 @@ func (d *drill) build(ctx context.Context, name string) (s *scope, err error) {
 	}{
 		{"secret/data/" + secretName, fields{"data": fields{"password": s.value}}},
 		{"secret/metadata/" + secretName, fields{"class": "password"}},
-		{"sys/rotation/policies/canary", fields{"path": "secret/*", "max_age": "1d", "rotator": "generate"}},
+		{"sys/rotation/policies/canary", fields{"path": "secret/" + secretName, "max_age": "1d", "rotator": "generate"}},
 		{"sys/policies/acl/canary", fields{"policy": `path "secret/*" { capabilities = ["read"] } path "` + mountPrefix + `*" { capabilities = ["read"] }`}},
 		{"sys/auth/approle", fields{"type": "approle"}},
 		{rolePath, fields{"role_id": name, "token_policies": "canary", "token_ttl": life.String(), "secret_id_ttl": life.String()}},

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -38,6 +39,29 @@ func Carry(tx *state.Tx, from, to mount.Subject, path string) (added bool, err e
 	}
 	tx.Put(required.Fence, new(engine.Record))
 	return true, state.Write(tx, record, own, 0)
+}
+
+// Covers reports whether the requirements of one secret ask for at least what those of another do.
+func Covers(tx *state.Tx, strict, other mount.Subject) (bool, error) {
+	has, err := combined(tx, strict)
+	needs, failure := combined(tx, other)
+	lacksFactor := slices.ContainsFunc(factorsOf(needs), func(needed *conclavev1.ApprovalFactor) bool {
+		return !slices.ContainsFunc(factorsOf(has), func(f *conclavev1.ApprovalFactor) bool { return sameApprovers(f, needed) })
+	})
+	return !lacksFactor && (has.Protect || !needs.Protect), cmp.Or(err, failure)
+}
+
+// combined returns all requirements of a secret as one.
+func combined(tx *state.Tx, s mount.Subject) (*peerv1.ApprovalRequirementRecord, error) {
+	all := new(peerv1.ApprovalRequirementRecord)
+	for _, record := range required.Covering(tx.View, s.Mount.Prefix, s.Name) {
+		r, err := state.Read(tx, record, new(peerv1.ApprovalRequirementRecord))
+		if err != nil {
+			return all, err
+		}
+		tighten(all, r, "")
+	}
+	return all, nil
 }
 
 // tighten makes a requirement at least as strict as another.

@@ -22,6 +22,8 @@ type Subject struct {
 	Tree   bool
 	Action impact.Action
 	Only   *engine.Labels
+	// ByService is that of engine.Subject.
+	ByService bool
 	// Route is set if the request is one to the mount itself.
 	Route *engine.Route
 	// Saved is set for a secret in a snapshot: the labels that it has there.

@@ -120,7 +120,7 @@ func (s *site) withDatabase() *site {
 }
 
 func (s *site) put(path string) error {
-	_, err := s.operator.KV("").Put(s.Context(), path, client.Object(fields{"password": "first"}), client.SetClass("password"))
+	_, err := s.operator.KV("").SetGenerated(s.Context(), path, fields{"password": "first"}, client.SetClass("password"))
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -178,6 +179,13 @@ func (s *services) collect(w http.ResponseWriter, r *http.Request) {
 		s.received = map[string]string{}
 	}
 	s.received[name] += r.Header.Get("Authorization") + "\n" + string(body) + "\n"
+	var step struct {
+		ID      string          `json:"id"`
+		Pending json.RawMessage `json:"pending,omitempty"`
+	}
+	if strings.HasSuffix(name, "rotator") && json.Unmarshal(body, &step) == nil {
+		_ = json.NewEncoder(w).Encode(step)
+	}
 }
 
 // step changes or inspects a service for a script.

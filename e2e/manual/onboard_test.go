@@ -51,7 +51,7 @@ func TestOnboardedServiceRunsUnattended(t *testing.T) {
 	// The service gets a password that rotates, starting at version 1.
 	operator.run(`conclave kv metadata purge secret/payments/billing/prod/config --yes
 		openssl rand -hex 24 | conclave kv put secret/payments/billing/prod/config user=billing password=- --class password
-		conclave rotation policy create billing path='secret/payments/billing/*' class=password max_age=60d rotator=generate`)
+		conclave rotation policy create billing path=secret/payments/billing/prod/config class=password max_age=60d rotator=generate`)
 	// The observer has the root token, because the first operator's certificate lasts only a year.
 	observer := operator.with("CONCLAVE_TOKEN_FILE=" + filepath.Join(operator.dir, "shares", "root-token"))
 

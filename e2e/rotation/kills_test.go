@@ -40,7 +40,7 @@ type value struct{ Password string }
 
 func (s *target) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var in struct {
-		Step             string
+		ID, Step         string
 		Sequence         uint64
 		Current, Pending value
 	}
@@ -65,6 +65,7 @@ func (s *target) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusConflict)
 		}
 	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"id": in.ID, "pending": map[string]string{"password": in.Pending.Password}})
 }
 
 func (s *target) takes() string {

@@ -4,6 +4,7 @@ package rotation
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -14,26 +15,27 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness"
 )
 
-// mishap is what a service does the first time that it is asked for a step. Serve does the step.
+// mishap is what a service does the first time that it is asked for a step. Serve does the step,
+// and returns the response without sending it.
 type mishap struct {
 	step string
-	do   func(w http.ResponseWriter, r *http.Request, serve func())
+	do   func(w http.ResponseWriter, r *http.Request, serve func() string)
 }
 
 var mishaps = map[string]mishap{
-	"fails": {"set", func(w http.ResponseWriter, _ *http.Request, serve func()) {
+	"fails": {"set", func(w http.ResponseWriter, _ *http.Request, serve func() string) {
 		serve()
 		w.WriteHeader(http.StatusInternalServerError)
 	}},
-	"times-out": {"set", func(_ http.ResponseWriter, r *http.Request, _ func()) { <-r.Context().Done() }},
-	"answers-late": {"create", func(w http.ResponseWriter, r *http.Request, _ func()) {
+	"times-out": {"set", func(_ http.ResponseWriter, r *http.Request, _ func() string) { <-r.Context().Done() }},
+	"answers-late": {"create", func(w http.ResponseWriter, r *http.Request, _ func() string) {
 		<-r.Context().Done()
 		_, _ = io.WriteString(w, `{"pending": {"password": "late"}}`)
 	}},
-	"answers-twice": {"set", func(w http.ResponseWriter, _ *http.Request, serve func()) {
-		serve()
+	"answers-twice": {"set", func(w http.ResponseWriter, _ *http.Request, serve func() string) {
+		body := serve()
 		if c, _, err := http.NewResponseController(w).Hijack(); err == nil { // the second must not count for the next step
-			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\nHTTP/1.1 409 Conflict\r\nContent-Length: 0\r\n\r\n")
+			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%sHTTP/1.1 409 Conflict\r\nContent-Length: 0\r\n\r\n", len(body), body)
 			_ = c.Close()
 		}
 	}},
@@ -49,12 +51,16 @@ type unreliable struct {
 func (u *unreliable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	serve := func() { u.target.ServeHTTP(w, r) }
+	serve := func() string {
+		response := httptest.NewRecorder()
+		u.target.ServeHTTP(response, r)
+		return response.Body.String()
+	}
 	if bytes.Contains(body, []byte(`"step":"`+u.step+`"`)) && !u.happened.Swap(true) {
 		u.do(w, r, serve)
 		return
 	}
-	serve()
+	u.target.ServeHTTP(w, r)
 }
 
 // TestUnreliableServices takes a minute: services have 30 seconds, and a pause follows a failure.

@@ -53,7 +53,7 @@ func newTarget(b *bed) *target {
 // asks.
 func (s *target) rotate(w http.ResponseWriter, r *http.Request) {
 	var in struct {
-		Step             string
+		ID, Step         string
 		Sequence         uint64
 		Current, Pending struct{ Password string }
 	}
@@ -70,6 +70,7 @@ func (s *target) rotate(w http.ResponseWriter, r *http.Request) {
 	case "undo":
 		s.passwords = append(s.passwords, in.Current.Password)
 	}
+	_ = json.NewEncoder(w).Encode(fields{"id": in.ID, "pending": fields{"password": in.Pending.Password}})
 }
 
 func (s *target) history() []string {

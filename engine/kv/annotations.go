@@ -27,29 +27,40 @@ func checkAnnotation(in *conclavev1.AnnotateVariableRequest) error {
 	return engine.CheckLine("the note", in.GetNote(), maxNote)
 }
 
-func annotate(call *engine.Call, in *conclavev1.AnnotateVariableRequest) error {
-	if err := checkAnnotation(in); err != nil {
-		return err
+func annotate(call *engine.Call, all ...*conclavev1.AnnotateVariableRequest) error {
+	notes, declared := map[string]string{}, map[string]string{}
+	for _, in := range all {
+		if err := checkAnnotation(in); err != nil {
+			return err
+		}
+		if in.Note != nil {
+			notes[in.Variable] = *in.Note
+		}
+		if in.Declared != nil {
+			declared[in.Variable] = *in.Declared
+		}
 	}
 	e, err := logged(call)
 	if err != nil {
 		return err
 	}
-	if _, exists := e.log.current()[in.Variable]; !exists {
-		return fault.New(fault.NotFound, "there is no variable %.80q; see '%s'", in.Variable, advice.ForApp(path.Dir(call.Path)).Command("env list"))
+	current := e.log.current()
+	for _, in := range all {
+		if _, exists := current[in.Variable]; !exists {
+			return fault.New(fault.NotFound, "there is no variable %.80q; see '%s'", in.Variable, advice.ForApp(path.Dir(call.Path)).Command("env list"))
+		}
 	}
 	known := e.log.timelines() // a rollback brings a removed variable back with its note
-	update := func(stored *[]byte, text *string) error {
+	update := func(stored *[]byte, changed map[string]string) error {
 		before, err := decodeCustom(*stored)
-		all := map[string]string{}
-		if maps.Copy(all, before.GetFields()); text != nil {
-			all[in.Variable] = *text
-		}
-		maps.DeleteFunc(all, func(name, text string) bool { return text == "" || known[name] == nil })
-		*stored = encodeCustom(all)
+		texts := map[string]string{}
+		maps.Copy(texts, before.GetFields())
+		maps.Copy(texts, changed)
+		maps.DeleteFunc(texts, func(name, text string) bool { return text == "" || known[name] == nil })
+		*stored = encodeCustom(texts)
 		return err
 	}
-	if err := cmp.Or(update(&e.notes, in.Note), update(&e.declared, in.Declared)); err != nil {
+	if err := cmp.Or(update(&e.notes, notes), update(&e.declared, declared)); err != nil {
 		return err
 	}
 	if len(e.notes)+len(e.declared) > maxAnnotations {

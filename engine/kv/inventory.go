@@ -74,7 +74,7 @@ func inventoryEntry(call *engine.Call) (*engine.Entry, error) {
 		Preview:      e.index.Purge,
 		Staged:       newest.by&drafted != 0,
 		NotGenerable: class.NotGenerable(c, value),
-		Foreign:      newest.by&generated == 0 && (c == conclavev1.Class_CLASS_API_KEY || c == conclavev1.Class_CLASS_TOKEN),
+		Foreign:      newest.by&generated == 0,
 	}
 	if e.describeIssuer(out); out.Preview {
 		out.NotGenerable = errPreview.Msg

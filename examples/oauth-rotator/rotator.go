@@ -26,7 +26,7 @@ type step struct {
 	Current, Pending, Former  map[string]any
 }
 
-// response satisfies a policy with strict=true.
+// response has the ID of the request, which Conclave requires.
 type response struct {
 	ID            string         `json:"id"`
 	Pending       map[string]any `json:"pending,omitempty"`

@@ -95,7 +95,7 @@ func TestRotatesAClientSecretWithOverlap(t *testing.T) {
 	service.Config.Handler = newRotator(key, map[string]string{"secret/oauth/shop": "shop"}, provider, slog.New(slog.DiscardHandler))
 	service.Start()
 	_, put := c.KV("secret").Put(ctx, "oauth/shop", client.Object(map[string]string{"client_id": "shop", "client_secret": first}), client.SetClass("oauth-client"))
-	policy := &conclavev1.RotationPolicy{Name: "oauth", Path: "secret/oauth/*", MaxAgeSeconds: 90 * 86400, Rotator: "webhook", Webhook: "entra", Strict: true}
+	policy := &conclavev1.RotationPolicy{Name: "oauth", Path: "secret/oauth/*", MaxAgeSeconds: 90 * 86400, Rotator: "webhook", Webhook: "entra"}
 	if err := errors.Join(err, put, c.Rotation().WritePolicy(ctx, policy)); err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,10 @@ func Embedded(text []byte) (found [][]byte, isTemplate bool) {
 func appendAssigned(found [][]byte, line []byte, hasPasswords bool) [][]byte {
 	for part := range bytes.SplitSeq(line, []byte(";")) {
 		m := assignment.FindSubmatch(part)
-		if m == nil || !credentialName.Match(m[1]) || settingName.Match(m[1]) || header.Match(m[1]) || hasPasswords && passwordsIn(part) != nil {
+		if m == nil || !credentialName.Match(m[1]) || header.Match(m[1]) {
+			continue
+		}
+		if hasPasswords && passwordsIn(part) != nil || hasSettingName(string(m[1]), bytes.Trim(m[2], `"'`)) {
 			continue
 		}
 		if value := bytes.Trim(m[2], "\"', \t\r"); !noValue.Match(value) && !settingValue.Match(value) && !notCredential.Match(value) {

@@ -26,6 +26,7 @@ var (
 	// otherCredentialName is too vague to search files with.
 	otherCredentialName = lazyregexp.New(`(?i)webhook|(^|[^a-z])(pin|passcode|auth(orization)?_header)($|[^a-z])`)
 	settingName         = lazyregexp.New(`(?i)[_.-](algorithm|dir|env|file|host|key_id|length|level|mode|name|path|prefix|region|ttl|type|user|username)$`)
+	keyIDName           = lazyregexp.New(`(?i)[_.-]key_id$`)
 	periodName          = lazyregexp.New(`(?i)[_.-](age|expiration|expires_in|expiry|interval|lifetime|timeout)$`)
 	period              = lazyregexp.New(`(?i)^([0-9]{1,5}|` + duration + `)$`)
 	noValue             = lazyregexp.New(`(?i)^(|null|true|false)$`)
@@ -41,7 +42,30 @@ var (
 	// word includes dots, so that a host name is one word.
 	word     = lazyregexp.New(`[\w.+~%-]{16,}`)
 	readable = lazyregexp.New(`^([a-z_-]+|[a-z0-9.-]*\.[a-z]*|([A-Z]?[a-z]{2,})+)$`)
+	// longPart is a part of a path, host or name that could be generated. A person would write a
+	// writtenPart: a number, or words with at most two numbers, such as "secp256k1".
+	longPart    = lazyregexp.New(`[^\s_./\\:@,{}-]{8,}`)
+	writtenPart = lazyregexp.New(`^([0-9]{1,11}|([a-z]{0,24}|[A-Z]{1,16}|[a-z]{0,24}([A-Z][a-z]{2,16})+)[0-9]{0,5}([a-z]{0,8}|[A-Z]{1,4})[0-9]?)$`)
 )
+
+func namesCredential(name string) bool {
+	return credentialName.MatchString(name) || otherCredentialName.MatchString(name)
+}
+
+func isSettingByName(name string, value []byte) bool {
+	return IsCompanion([]byte(name)) || object.IsRemark([]byte(name)) || hasSettingName(name, value) || period.Match(value) && periodName.MatchString(name)
+}
+
+// hasSettingName reports whether the end of a name makes a value a setting. That is not so for a
+// generated value whose name also suggests a credential, as JWT_SECRET_USER does. The ID of a key
+// is generated too, but grants no access.
+func hasSettingName(name string, value []byte) bool {
+	if !settingName.MatchString(name) {
+		return false
+	}
+	isGenerated := func(part []byte) bool { return !writtenPart.Match(part) }
+	return !namesCredential(name) || keyIDName.MatchString(name) || !slices.ContainsFunc(longPart.FindAll(value, -1), isGenerated)
+}
 
 var companions = []string{"user", "username", "host", "port", "database", "dbname", "client_id", "public_key", "certificate", "chain"}
 
@@ -61,10 +85,9 @@ func Classify(name string, value []byte, declared Kind) (credentials [][]byte, r
 	case declared == Setting || len(value) == 0:
 		return nil, true
 	case declared == Credential:
-	case isTemplate || noValue.Match(value) || IsCompanion([]byte(name)) || object.IsRemark([]byte(name)) || settingName.MatchString(name),
-		period.Match(value) && periodName.MatchString(name):
+	case isTemplate, noValue.Match(value), isSettingByName(name, value):
 		return nil, true
-	case credentialName.MatchString(name) || otherCredentialName.MatchString(name):
+	case namesCredential(name):
 	case settingValue.Match(value) && !longSegment.Match(value), len(value) < 128 && knownSetting.MatchString(name+"="+string(value)):
 		return nil, true
 	default:

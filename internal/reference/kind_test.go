@@ -2,6 +2,7 @@ package reference
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -40,6 +41,19 @@ func TestClassify(t *testing.T) {
 		{"DB_CONNECTION", "example_driver=pgsql", "", whole},
 		{"DB_CONNECTION", url, "", "example"},
 		{"DB_PW", "postgres", "", whole},
+		{"JWT_SECRET_USER", strings.Repeat("3b1f", 8), "", whole},
+		{"JWT_SECRET_USER", strings.Repeat("3b1f", 8), Setting, ""},
+		{"DB_PASSWORD_USER", "a1B2!c3D4", "", whole},
+		{"API_TOKEN_NAME", "a1b2c3d4-aaaa-4aaa-8aaa-a1b2c3d4e5f6", "", whole},
+		{"CHAT_WEBHOOK_PATH", "/hooks/a1B2c3D4e5", "", whole},
+		{"FILE", "db_password=example\njwt_secret_user=a1B2c3D4e5\nkey_type=ed25519", "", "examplea1B2c3D4e5"},
+		{"CHAT_WEBHOOK_PATH", "/hooks/notifications", "", ""},
+		{"TLS_KEY_FILE", "/etc/letsencrypt/live/shop.example/privkey2026.pem", "", ""},
+		{"SECRET_NAME", "shop-production-databaseCredentials-v2", "", ""},
+		{"KEY_ALGORITHM", "secp256k1,RS256,argon2id", "", ""},
+		{"TOKEN_TTL", "2592000000", "", ""},
+		{"AWS_ACCESS_KEY_ID", "A1B2C3D4E5F6G7H8", "", ""},
+		{"DB_USER", "u1a2b3c4d5", "", ""},
 		{"WORKERS", "4", "", ""},
 		{"REGION", "eu-west-1", "", whole},
 	} {

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
-	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
@@ -97,7 +97,11 @@ func (w *worker) admit(t *secretTx) error {
 	case len(t.schedule.SuspendedBy) > 0 && !w.isHere(t.secret):
 		return fault.New(fault.Denied, "%s", t.absence())
 	}
-	return w.q.Guard.CheckRead(cutoff.Call{View: v, Now: t.now, Caller: w.q.Caller, Subjects: guard.Reading(v, t.Mount, t.Name)})
+	return w.q.Guard.CheckRead(cutoff.Call{View: v, Now: t.now, Caller: w.q.Caller, Subjects: t.readByWorker()})
+}
+
+func (t *secretTx) readByWorker() []mount.Subject {
+	return []mount.Subject{{View: t.tx.View, Mount: t.Mount, Name: t.Name, Action: impact.Reveal, ByService: true}}
 }
 
 func (s *Store) workOn(call *engine.Call, path string) (w *worker, t *secretTx, err error) {
@@ -115,7 +119,7 @@ func (s *Store) workOn(call *engine.Call, path string) (w *worker, t *secretTx, 
 func (s *Store) workedOn(action impact.Action) func(*engine.Call, proto.Message) ([]engine.Subject, error) {
 	return func(call *engine.Call, in proto.Message) ([]engine.Subject, error) {
 		if _, t, err := s.workOn(call, in.(interface{ GetSecret() string }).GetSecret()); err == nil {
-			return []engine.Subject{{Action: action, Path: t.Path}}, nil
+			return []engine.Subject{{Action: action, Path: t.Path, ByService: true}}, nil
 		}
 		return nil, nil
 	}

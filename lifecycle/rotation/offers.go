@@ -140,7 +140,7 @@ func (t *secretTx) absence() string {
 	switch {
 	case len(t.schedule.SuspendedBy) > 0:
 		return "a break-glass order has suspended the schedule; review it, and " + here
-	case guard.ReadNeedsApproval(t.tx.View, t.Mount, t.Name):
+	case len(guard.Requirements(t.tx.View, t.readByWorker())) > 0:
 		return "reading the secret requires approval, so no worker can rotate it; replace the value manually"
 	case s.Worker == "" || t.r.Here != "":
 		return "no worker has responded; " + here

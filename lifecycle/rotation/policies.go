@@ -59,8 +59,6 @@ func (s *Store) checkPolicy(tx *state.Tx, p *conclavev1.RotationPolicy, sentEver
 		return fault.New(fault.Invalid, "a rotation policy can have at most %d alerts", maxAlerts)
 	case p.Rotator != "" && !slices.Contains(s.rotatorNames(), p.Rotator):
 		return fault.New(fault.Invalid, "rotator must be one of %s; omit it for manual rotation with warnings", strings.Join(s.rotatorNames(), ", "))
-	case p.Strict && p.Rotator != byWebhook:
-		return fault.New(fault.Invalid, "strict applies only to the webhook rotator")
 	case (p.Rotator == byWebhook) != (p.Webhook != ""):
 		return fault.New(fault.Invalid, "the webhook field is required for the webhook rotator and not allowed for others; see 'conclave webhook list'")
 	case p.Rotator == byWebhook && p.Path == "", sendsEverything(p) && !sentEverything:
@@ -128,6 +126,7 @@ func (s *Store) updated(call *engine.Call, in *conclavev1.RotationPolicy) (p *co
 	sentEverything := sendsEverything(p)
 	engine.Update(p, in)
 	p.Name, p.WrittenBy, p.Suspended = call.Path, nil, nil
+	p.Strict = p.Rotator == byWebhook // for a leader of 0.7.0
 	if p.GetRole() == "" {
 		p.Role = nil
 	}

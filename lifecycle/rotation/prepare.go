@@ -24,7 +24,6 @@ type order struct {
 	view         *state.View
 	webhook, key string
 	body         []byte
-	strict       bool
 	// plain says that the service gets and returns the string in the field "value". A secret
 	// without a class stays an object, as services written for 0.2.0 expect.
 	plain bool
@@ -108,7 +107,7 @@ func (t *secretTx) nextOrder() (o *order, err error) {
 		if o.failure = t.withheld(); o.failure != nil && !fault.Is(o.failure, fault.Unavailable) {
 			return nil, o.failure
 		}
-		o.webhook, o.strict = t.r.Policy.Webhook, t.r.Policy.Strict
+		o.webhook = t.r.Policy.Webhook
 		err = t.ask(o)
 	}
 	return o, err

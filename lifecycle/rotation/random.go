@@ -23,6 +23,9 @@ func (t *secretTx) generateRandom(s *conclavev1.RotationSchedule) (*conclavev1.V
 	switch {
 	case t.IssuedElsewhere:
 		return nil, fault.New(fault.Precondition, "%s has the custom metadata issued_by=elsewhere, and its issuer would not know a random value; use a script, or remove that key", t.Path)
+	case issuedForm.Match(old):
+		return nil, fault.New(fault.Precondition, "%s has the format of a key that another system issues, and that system would reject a random one; "+
+			"store a new key from its issuer with 'conclave env set', or rotate it with a script", s.Name)
 	case fields[s.Field] == "":
 		return nil, fault.New(fault.Precondition, "random keeps the length and encoding of a value, which must be one key of 16 to 1000 characters; store such a key first")
 	case s.PreviousField == "":
@@ -38,6 +41,16 @@ func (t *secretTx) generateRandom(s *conclavev1.RotationSchedule) (*conclavev1.V
 var (
 	keyForm  = lazyregexp.New(`^(base64:|hex:|0x)?([^\s",]{16,1000}?)(=*\n?)$`)
 	uuidForm = lazyregexp.New(`^\w{8}(-\w{4}){3}-\w{12}$`)
+	// issuedForm has the prefixes by which issuers mark their keys, and the form of a signed JWT.
+	issuedForm = lazyregexp.New(`^(` + strings.Join([]string{
+		`[a-z]{2,8}_(live|test|prod)_`, `whsec_`, // Stripe, and the vendors that follow it
+		`gh[opsur]_`, `github_pat_`, `gl(pat|dt|rt|ptt|cbt|oas)-`, `ATATT`, // code hosts
+		`npm_`, `pypi-`, `dckr_pat_`, `hf_`, // registries
+		`A[KS]IA[A-Z0-9]{16}`, `AIza`, `GOCSPX-`, `ya29\.`, `do[opr]_v1_`, `dapi[0-9a-f]{32}`, // clouds
+		`xox[a-z][-.]`, `xapp-`, `SG\.`, `SK[0-9a-f]{32}`, `key-[0-9a-f]{32}`, `xkeysib-`, `[0-9a-f]{32}-us[0-9]`, `[0-9]{8,10}:AA`, // messages
+		`sk-(ant|proj|svcacct|admin|or)-`, `sk-[[:alnum:]]{32}`, `shp(at|ca|pa|ss)_`, `sq0(atp|csp)-`, `sntry[su]_`, `lin_api_`, `glsa_`, `glc_`, `NRAK-`, `PMAK-`,
+		`hv[sbr]\.`, `dp\.(pt|st|sa)\.`, `AGE-SECRET-KEY-`, `eyJ[\w-]+\.[\w-]+\.`,
+	}, "|") + `)`)
 )
 
 // randomLike returns a key with the length and encoding of another, or "" if that is no key.

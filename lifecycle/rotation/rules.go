@@ -318,9 +318,17 @@ func (r *rule) obstacle(item *inventory.Item) string {
 		return ""
 	case r.Rotator != byGenerate:
 		return "the " + r.Rotator + " rotator applies only to a " + r.Rotator + " mount; for a stored secret, use generate or webhook"
-	case item.NotGenerable == "" && item.Foreign && r.Class == "":
+	case item.NotGenerable == "" && item.Foreign && !r.namesExactly(item):
 		class := engine.ClassName(item.Class)
-		return "Conclave did not generate this " + class + ", so its issuer would not know a random value: use a webhook, or a generate policy with class=" + class
+		return "Conclave did not generate this " + class + ", so other systems or encrypted data may depend on it: " +
+			"use a webhook, or a generate policy with path=" + item.Path + " class=" + class
 	}
 	return item.NotGenerable
+}
+
+// namesExactly reports whether a policy declares that a secret can have a random value. For a class
+// that usually has an issuer, the path does not suffice.
+func (r *rule) namesExactly(item *inventory.Item) bool {
+	hasIssuer := item.Class == conclavev1.Class_CLASS_API_KEY || item.Class == conclavev1.Class_CLASS_TOKEN
+	return !r.below && (r.Class != "" || !hasIssuer)
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -148,24 +147,18 @@ func (s *Store) carryOut(ctx context.Context, o *order, slot *queue.Turn) (respo
 	return result, err
 }
 
-// misplaced are fields in which a service may have meant to return the new value.
-var misplaced = []string{"pending", "value", "new_value", "secret", "password", "key", "api_key", "token", "client_secret"}
-
 // read interprets the body of a 2xx response. An error of the kind Unknown says that it may not
 // come from the service, as with the login page of a proxy. The step is then retried.
 func (o *order) read(body []byte) (response, error) {
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
-	isObject := object.Check(body) == nil
 	switch {
 	case bytes.HasPrefix(body, []byte("<")):
 		return o.result, fault.New(fault.Unknown, "the webhook %s responded with an HTML or XML page; check its address and any proxy in between", o.webhook)
-	case !isObject && (o.strict || o.step == stepCreate && bytes.HasPrefix(body, []byte("{"))):
-		return o.result, fault.New(fault.Unknown, "the response of the webhook %s is not a valid JSON object", o.webhook)
-	case !isObject:
-		return o.result, nil
+	case object.Check(body) != nil:
+		return o.result, fault.New(fault.Unknown, `the response of the webhook %s is not a valid JSON object; it must return the "id" of the request`, o.webhook)
 	}
-	if id, _ := object.Text(object.Get(body, "id")); o.strict && string(id) != o.id {
-		return o.result, fault.New(fault.Unknown, `the response of the webhook %s lacks the "id" of the rotation, which a strict policy requires`, o.webhook)
+	if id, _ := object.Text(object.Get(body, "id")); string(id) != o.id {
+		return o.result, fault.New(fault.Unknown, `the response of the webhook %s lacks the "id" of the rotation; it must return that of the request`, o.webhook)
 	}
 	switch o.step {
 	case stepCreate:
@@ -176,20 +169,11 @@ func (o *order) read(body []byte) (response, error) {
 	return o.result, nil
 }
 
-// readValue reads {"pending": VALUE}. A service that makes no value accepts the one that it was
-// offered.
+// readValue reads {"pending": VALUE}.
 func (o *order) readValue(body []byte) (response, error) {
 	made := object.Get(body, "pending")
 	if made == nil {
-		for f := range object.Fields(body) {
-			if slices.Contains(misplaced, strings.ToLower(f.Name())) {
-				return o.result, fault.New(fault.Precondition, `the webhook returned the field %q, but the new value must be in "pending"`, f.Name())
-			}
-		}
-		if o.strict {
-			return o.result, fault.New(fault.Precondition, `the webhook returned no "pending", which a strict policy requires; it can return the value that it was offered`)
-		}
-		return o.result, nil
+		return o.result, fault.New(fault.Precondition, `the webhook returned no "pending"; return the new value there, which can be the one that was offered`)
 	}
 	var encoded struct {
 		Base64 []byte `json:"base64"`

@@ -30,6 +30,8 @@ type change struct {
 	before, after set
 	// conflicts and leaked name variables.
 	conflicts, leaked []string
+	// credentials name the variables that the change declares credentials.
+	credentials []string
 	// unfit says why "conclave run" could not pass a changed variable to a program.
 	unfit   map[string]error
 	effects []effect
@@ -103,6 +105,9 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 	if len(after) > max(maxNames, len(before)) {
 		return nil, invalid("%s would have %d variables, and the limit is %d; unset some, or add fewer", c, len(after), maxNames)
 	}
+	if err := r.carryKinds(p, in); err != nil {
+		return nil, err
+	}
 	var literals []byte
 	literals, p.references = after.split()
 	p.put = putOf(literals, p.Version)
@@ -112,7 +117,8 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 		}
 	}
 	// A dry run needs the permission too, but no approval, and no audit record of a write.
-	if p.writes && !in.DryRun || r.call.Permit(engine.ImpliedRequest{Verb: engine.Write, Path: c.in("data"), Input: p.put}) != nil {
+	changes := p.writes || len(p.credentials) > 0
+	if changes && !in.DryRun || r.call.Permit(engine.ImpliedRequest{Verb: engine.Write, Path: c.in("data"), Input: p.put}) != nil {
 		err = r.imply(impact.Change, c, engine.Write, "data", p.put)
 	}
 	return p, err
@@ -160,6 +166,9 @@ func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRe
 	}
 	from, err := r.find(in.From)
 	if err != nil {
+		return err
+	}
+	if err := r.checkRequirements(from, to); err != nil {
 		return err
 	}
 	source, err := r.read(from, 0)
@@ -248,6 +257,9 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 		_, err = p.mount.Engine.Credentials.Values.PutReferences(inner, p.put, p.references)
 	}
 	if err == nil {
+		err = p.declare(inner)
+	}
+	if err == nil {
 		err = r.grant(inner, p, in)
 	}
 	if err == nil && p.writes {
@@ -276,6 +288,7 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 	r.call.AuditList("variables_added", p.Added)
 	r.call.AuditList("variables_changed", p.Changed)
 	r.call.AuditList("variables_removed", p.Removed)
+	r.call.AuditList("variables_declared_credentials", p.credentials)
 	return nil
 }
 

@@ -128,6 +128,9 @@ func (r *request) record(p *change, in *conclavev1.ChangeVariablesRequest) (*pee
 	p.View.Entries = slices.DeleteFunc(p.View.Entries, func(e *conclavev1.ChangeEntry) bool { return e.Action == "unchanged" })
 	for _, e := range p.View.Entries {
 		e.Before = nil
+		if e.Action == "add" && len(p.Removed) > 0 { // only a comparison could tell that it is no renamed credential
+			e.After = nil
+		}
 	}
 	p.Version, p.Notes = r.versionOf(p.config), r.notes
 	out := &peerv1.ProposedChange{Change: proto.CloneOf(in), Input: p.VariableChanges, Replaces: map[string][]byte{}}
@@ -143,9 +146,16 @@ func (r *request) record(p *change, in *conclavev1.ChangeVariablesRequest) (*pee
 }
 
 func (r *request) copyPromoted(p *change, to *peerv1.ProposedChange) error {
+	atSource, err := r.kindsOf(r.sibling(p.config, to.Change.From))
+	if err != nil {
+		return err
+	}
 	copied, q := set{}, r.query()
 	for _, name := range to.Change.Promote {
 		copied[name] = p.after[name]
+		if atSource.declaresCredential(name) {
+			to.Credentials = append(to.Credentials, name)
+		}
 	}
 	literals, references := copied.split()
 	to.Promoted = &conclavev1.GetResponse{Value: putOf(literals, 0).Value, References: references}

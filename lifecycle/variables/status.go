@@ -186,7 +186,11 @@ func (s *Store) assess(ages *rotation.Ages, v reference.Variable, running map[st
 	if trouble.Status != "" {
 		status, info.Problem = trouble.Status, new(v.Name+trouble.Problem)
 	}
-	if info.Kind = new(string(v.Kind())); v.Err != nil {
+	info.Kind = new(string(v.Kind()))
+	if info.GetDeclared() == string(reference.Credential) { // also if a schedule has moved it to a public field
+		info.Kind = info.Declared
+	}
+	if v.Err != nil {
 		if status, info.Problem = "broken", new(v.Err.Error()); !q.SeesAll(v) {
 			status = "not-checked"
 		}

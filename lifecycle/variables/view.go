@@ -42,12 +42,8 @@ func (k kinds) show(name string, v value) *string {
 	if v.withheld {
 		return nil
 	}
-	declared := reference.Declared(k[name], v.file)
 	if v.reference == nil {
-		if !v.isSet() || len(v.text()) > maxShown {
-			return nil
-		}
-		if credentials, _ := reference.Classify(name, v.text(), declared); len(credentials) > 0 {
+		if !v.isSet() || len(v.text()) > maxShown || k.hasCredential(name, v) {
 			return nil
 		}
 		return new(v.verbatim())
@@ -56,10 +52,10 @@ func (k kinds) show(name string, v value) *string {
 		return new(reference.Text(v.reference))
 	}
 	masked := new(conclavev1.Reference)
-	credentials := reference.InText(v.reference, declared)
+	hasCredential := k.hasCredential(name, v)
 	for _, p := range v.reference.Parts {
 		// The whole text is masked, because a password can be encoded, or continue after a target.
-		if p.Field == "" && len(credentials) > 0 {
+		if p.Field == "" && hasCredential {
 			p = &conclavev1.ReferencePart{Text: "***"}
 		}
 		masked.Parts = append(masked.Parts, p)
@@ -117,7 +113,8 @@ func (r *request) viewRequest(p *change, in *conclavev1.ChangeVariablesRequest, 
 	view := viewOf(p.VariableChanges, slices.DeleteFunc(requested, func(name string) bool { return !p.after[name].isSet() }), k, p.before, p.after)
 	for _, e := range view.Entries {
 		if _, isPromoted := slices.BinarySearch(promoted, e.Name); isPromoted {
-			if e.Origin = in.From; atSource[e.Name] != "" && k[e.Name] != string(reference.Credential) {
+			e.Origin = in.From
+			if atSource[e.Name] != "" && !k.declaresCredential(e.Name) {
 				e.After = atSource.show(e.Name, p.after[e.Name])
 			}
 		} else if n := cmp.Or(in.Rollback, p.GetValueVersion()); n != 0 && e.Action != "remove" {
@@ -133,6 +130,7 @@ func (r *request) addView(p *change, in *conclavev1.ChangeVariablesRequest) erro
 	if err != nil {
 		return err
 	}
+	k = k.with(p.credentials)
 	if p.View, err = r.viewRequest(p, in, k); err != nil {
 		return err
 	}

@@ -266,7 +266,7 @@ func TestRotateSecret(t *testing.T) {
 		s.put("db", `{"password":"the first one"}`)
 		s.JSON(engine.Write, "secret/metadata/db", `{"class": "password"}`)
 		s.fails(sm.InvalidRequest, "RotateSecret", `{"SecretId": "db"}`)
-		s.JSON(engine.Write, "sys/rotation/policies/p", `{"path": "secret/*", "max_age": "900d", "rotator": "generate"}`)
+		s.JSON(engine.Write, "sys/rotation/policies/p", `{"path": "secret/db", "max_age": "900d", "rotator": "generate"}`)
 		defer s.RunJobs("rotation-steps", "rotation-policies")()
 		s.call("RotateSecret", `{"SecretId": "db"}`)
 		<-time.After(time.Minute)

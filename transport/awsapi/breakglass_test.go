@@ -147,7 +147,7 @@ func TestOrderRotatesWhatASessionHasRead(t *testing.T) {
 		s := newStage(t).session(everything)
 		s.put("db", `{"password":"the leaked one"}`)
 		s.JSON(engine.Write, "secret/metadata/db", `{"class": "password"}`)
-		s.JSON(engine.Write, "sys/rotation/policies/p", `{"path": "secret/*", "max_age": "900d", "rotator": "generate"}`)
+		s.JSON(engine.Write, "sys/rotation/policies/p", `{"path": "secret/db", "max_age": "900d", "rotator": "generate"}`)
 		federated := s.federated()
 		leaked := []string{federated.call("GetSecretValue", getDB).VersionID, s.putPending("db", `{"password":"the next one"}`)}
 		s.Policy("app", `path "secret/data/other" { capabilities = ["read"] }`) // only the read links the role to the secret

@@ -60,8 +60,8 @@ type RotationPolicy struct {
 	Webhook string `protobuf:"bytes,18,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	// Stops automatic rotations.
 	Paused bool `protobuf:"varint,19,opt,name=paused,proto3" json:"paused,omitempty"`
-	// Requires every response of the webhook to be a JSON object with the ID of the rotation, and the response to the
-	// create step to contain the new value.
+	// Each write of a policy with a webhook sets it, because a leader of 0.7.0 checks the webhook's responses only then.
+	// Later releases always check them.
 	Strict bool `protobuf:"varint,20,opt,name=strict,proto3" json:"strict,omitempty"`
 	// Applies only to secrets that no policy without this flag selects.
 	Fallback bool `protobuf:"varint,25,opt,name=fallback,proto3" json:"fallback,omitempty"`
@@ -1686,7 +1686,7 @@ var File_conclave_v1_rotation_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe8\x06\n" +
+	"\x1aconclave/v1/rotation.proto\x12\vconclave.v1\x1a\x1bconclave/v1/inventory.proto\x1a\x19conclave/v1/options.proto\x1a\x19conclave/v1/readers.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xee\x06\n" +
 	"\x0eRotationPolicy\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +
 	"\x04path\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
@@ -1704,8 +1704,8 @@ const file_conclave_v1_rotation_proto_rawDesc = "" +
 	"\arotator\x18\x10 \x01(\tB%\xa8\xb2\x19\x01²\x19\x1dgenerate webhook database pkiR\arotator\x12-\n" +
 	"\x0fpassword_policy\x18\x11 \x01(\tB\x04\xa8\xb2\x19\x01R\x0epasswordPolicy\x12\x1e\n" +
 	"\awebhook\x18\x12 \x01(\tB\x04\xa8\xb2\x19\x01R\awebhook\x12\x16\n" +
-	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x16\n" +
-	"\x06strict\x18\x14 \x01(\bR\x06strict\x12\x1a\n" +
+	"\x06paused\x18\x13 \x01(\bR\x06paused\x12\x1c\n" +
+	"\x06strict\x18\x14 \x01(\bB\x04Ȳ\x19\x01R\x06strict\x12\x1a\n" +
 	"\bfallback\x18\x19 \x01(\bR\bfallback\x12\x1d\n" +
 	"\x04role\x18\x1a \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x04role\x88\x01\x01\x12,\n" +
 	"\n" +

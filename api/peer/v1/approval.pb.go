@@ -146,7 +146,9 @@ type ProposedChange struct {
 	// The digests of the values that it replaces, by name. Their version may be pruned before the review.
 	Replaces map[string][]byte `protobuf:"bytes,4,rep,name=replaces,proto3" json:"replaces,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// What the proposer sees.
-	Input         *v1.VariableChanges `protobuf:"bytes,5,opt,name=input,proto3" json:"input,omitempty"`
+	Input *v1.VariableChanges `protobuf:"bytes,5,opt,name=input,proto3" json:"input,omitempty"`
+	// The promoted variables that were declared credentials.
+	Credentials   []string `protobuf:"bytes,6,rep,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +214,13 @@ func (x *ProposedChange) GetReplaces() map[string][]byte {
 func (x *ProposedChange) GetInput() *v1.VariableChanges {
 	if x != nil {
 		return x.Input
+	}
+	return nil
+}
+
+func (x *ProposedChange) GetCredentials() []string {
+	if x != nil {
+		return x.Credentials
 	}
 	return nil
 }
@@ -458,13 +467,14 @@ const file_peer_v1_approval_proto_rawDesc = "" +
 	"\n" +
 	"token_hash\x18\a \x01(\fR\ttokenHash\x12\x1a\n" +
 	"\btimeline\x18\b \x01(\tR\btimeline\x123\n" +
-	"\bproposed\x18\t \x01(\v2\x17.peer.v1.ProposedChangeR\bproposed\"\xcc\x03\n" +
+	"\bproposed\x18\t \x01(\v2\x17.peer.v1.ProposedChangeR\bproposed\"\xee\x03\n" +
 	"\x0eProposedChange\x12;\n" +
 	"\x06change\x18\x01 \x01(\v2#.conclave.v1.ChangeVariablesRequestR\x06change\x124\n" +
 	"\bpromoted\x18\x02 \x01(\v2\x18.conclave.v1.GetResponseR\bpromoted\x12;\n" +
 	"\x06leaked\x18\x03 \x03(\v2#.peer.v1.ProposedChange.LeakedEntryR\x06leaked\x12A\n" +
 	"\breplaces\x18\x04 \x03(\v2%.peer.v1.ProposedChange.ReplacesEntryR\breplaces\x122\n" +
-	"\x05input\x18\x05 \x01(\v2\x1c.conclave.v1.VariableChangesR\x05input\x1aV\n" +
+	"\x05input\x18\x05 \x01(\v2\x1c.conclave.v1.VariableChangesR\x05input\x12 \n" +
+	"\vcredentials\x18\x06 \x03(\tR\vcredentials\x1aV\n" +
 	"\vLeakedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.conclave.v1.CompromiseMarkR\x05value:\x028\x01\x1a;\n" +

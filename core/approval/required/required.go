@@ -3,11 +3,13 @@
 package required
 
 import (
+	"path"
 	"slices"
 	"strings"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 const (
@@ -33,8 +35,37 @@ func Candidates(mountPrefix, name string) (records []string) {
 	return append(records, own)
 }
 
-// Covering returns the Candidates that exist.
+// Covering returns the records that cover a secret: those of its path, and that of the variables
+// which a schedule has moved it out of.
 func Covering(v *state.View, mountPrefix, name string) []string {
+	if v.RevisionOf(Fence) == 0 {
+		return nil
+	}
+	records := OfPath(v, mountPrefix, name)
+	if config := MovedFrom(v, mountPrefix, name); config != "" && v.RevisionOf(Record(mountPrefix, config)) != 0 {
+		records = append(records, Record(mountPrefix, config))
+	}
+	return records
+}
+
+// MovedFrom returns the name of the variables that have a schedule for a secret beside them, or "".
+// A stopped schedule counts, because its value stays in the secret.
+func MovedFrom(v *state.View, mountPrefix, name string) string {
+	at := state.SchedulesPrefix + mountPrefix + name
+	if v.RevisionOf(at) == 0 {
+		return ""
+	}
+	if r, err := state.Read(v.Begin(false), at, new(peerv1.ScheduleRecord)); err == nil && r.Settings.GetApp() != path.Dir(name) {
+		return ""
+	}
+	return ConfigBeside(name)
+}
+
+// ConfigBeside returns the name of the variables in the directory of a secret.
+func ConfigBeside(name string) string { return path.Join(path.Dir(name), reference.Config) }
+
+// OfPath returns the Candidates that exist.
+func OfPath(v *state.View, mountPrefix, name string) []string {
 	if v.RevisionOf(Fence) == 0 {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -59,6 +60,24 @@ func (k *Rotator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(status)
 		}
 	}
+	Acknowledge(w, body)
+}
+
+// Acknowledge responds to the request of a rotation step, and accepts the value that it offers.
+func Acknowledge(w http.ResponseWriter, request []byte) {
+	var step struct {
+		ID      string          `json:"id"`
+		Pending json.RawMessage `json:"pending,omitempty"`
+	}
+	_ = json.Unmarshal(request, &step) // another request gets no ID
+	_ = json.NewEncoder(w).Encode(step)
+}
+
+// ReceiveSteps starts a receiver that acknowledges each step.
+func ReceiveSteps(t *testing.T) *Receiver {
+	var r atomic.Pointer[Receiver]
+	r.Store(Receive(t, func(w http.ResponseWriter, _ *http.Request, n int) { Acknowledge(w, []byte(r.Load().All()[n-1].Body)) }))
+	return r.Load()
 }
 
 // Received returns the steps so far.

@@ -23,8 +23,9 @@ func Put(path, value string) *conclavev1.PutRequest {
 // Classed returns a request that stores a user and a password with a class.
 func Classed(value string, class conclavev1.Class) *conclavev1.PutRequest {
 	return &conclavev1.PutRequest{
-		Value:    &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"user":"app","password":"` + value + `"}`)}},
-		Metadata: &conclavev1.Metadata{Class: &class},
+		Value:     &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(`{"user":"app","password":"` + value + `"}`)}},
+		Metadata:  &conclavev1.Metadata{Class: &class},
+		Generated: true, // so that any generate policy rotates it
 	}
 }
 

@@ -1,12 +1,14 @@
 package variables
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
@@ -46,7 +48,34 @@ func (s *Store) IncludersOf(tx *state.Tx, now time.Time, x mount.Subject) (all [
 	return all, nil
 }
 
-// setsIn returns the configs of the shared sets among a subject's secrets.
+// IsReferrer reports whether the caller is a service whose variables need no approval, and refer to
+// a scheduled secret. Only a writer who can read that secret can add such a reference.
+func (s *Store) IsReferrer(now time.Time, caller *access.Caller, x mount.Subject) bool {
+	v := x.View
+	if caller == nil || caller.Namespace != v.Namespace() || required.MovedFrom(v, x.Mount.Prefix, x.Name) == "" {
+		return false
+	}
+	target := reference.Place{Mount: s.Mounts.PathOf(v, x.Mount.Prefix), Path: x.Name}
+	isTarget := func(source reference.Source) bool { return source.Place == target }
+	for _, name := range caller.Policies {
+		id, isApp := strings.CutPrefix(name, "app.")
+		config, exists := ConfigOf(v, strings.ReplaceAll(id, ".", "/"))
+		if !isApp || !exists {
+			continue
+		}
+		if m, _ := s.Mounts.Of(v, config.Mount); m == nil || guard.ReadNeedsApproval(v, m, config.Path) {
+			continue
+		}
+		all, _ := s.Exempt(v.Begin(false), now, guard.Bookkeeping).Receives(path.Dir(config.Path)) // or it refers to nothing
+		if slices.ContainsFunc(all, func(received reference.Variable) bool { return slices.ContainsFunc(received.Sources, isTarget) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// setsIn returns the configs of the shared sets among a subject's secrets, also for a value that a
+// schedule has moved out of one.
 func (s *Store) setsIn(x mount.Subject) (all []reference.Place) {
 	add := func(app string) {
 		if IsSet(x.View, app) {
@@ -55,7 +84,8 @@ func (s *Store) setsIn(x mount.Subject) (all []reference.Place) {
 			}
 		}
 	}
-	if app, isConfig := strings.CutSuffix(x.Name, "/"+reference.Config); isConfig {
+	name := cmp.Or(required.MovedFrom(x.View, x.Mount.Prefix, x.Name), x.Name)
+	if app, isConfig := strings.CutSuffix(name, "/"+reference.Config); isConfig {
 		add(app)
 	} else if x.Tree {
 		for record := range x.View.Scan(AppsPrefix+x.Name, "") {

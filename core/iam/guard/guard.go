@@ -24,13 +24,17 @@ type Guard struct {
 	Orders *cutoff.Gate
 	// IncludersOf returns the services that a subject changes through a shared set.
 	IncludersOf func(tx *state.Tx, now time.Time, s mount.Subject) ([]mount.Subject, error)
+	// IsReferrer reports whether the caller is a service that receives a scheduled secret through a
+	// reference.
+	IsReferrer func(now time.Time, caller *access.Caller, s mount.Subject) bool
 }
 
 // ReachesIncluders reports whether an action on a shared set can change what its includers receive.
 // KV's own routes can relabel the set, which takes it out of their scope. Other routes relabel only
 // marks and schedules.
 func ReachesIncluders(s mount.Subject) bool {
-	return s.Action.Has(impact.Change|impact.Destroy|impact.Relocate) || s.Route != nil && s.Action.Has(impact.Relabel)
+	changes := s.Action.Has(impact.Change|impact.Destroy|impact.Relocate) || s.Route != nil && s.Action.Has(impact.Relabel)
+	return changes && !s.ByService
 }
 
 // Decide returns the denial of a call by an order, or the records of the requirements whose
@@ -39,7 +43,7 @@ func (g *Guard) Decide(c cutoff.Call) (requirements []string, err error) {
 	if c.Subjects == nil {
 		c.Subjects = c.Target.AppendSubjects(nil, c.View)
 	}
-	requirements = Requirements(c.View, c.Subjects)
+	requirements = g.RequirementsFor(c.View, c.Now, c.Caller, c.Subjects)
 	for _, s := range c.Subjects {
 		if !ReachesIncluders(s) || c.View.RevisionOf(required.Fence) == 0 {
 			continue
@@ -89,8 +93,23 @@ func (g *Guard) admit(c cutoff.Call) error {
 	return g.Orders.Admit(c)
 }
 
-// Requirements returns those of the subjects themselves, for every caller. It ignores subjects in
-// other namespaces, whose approvers could not see the request.
+// RequirementsFor is Requirements for one caller. A service that refers to the scheduled variable
+// of another one keeps reading it.
+func (g *Guard) RequirementsFor(v *state.View, now time.Time, caller *access.Caller, subjects []mount.Subject) []string {
+	records := Requirements(v, subjects)
+	if len(records) == 0 || len(subjects) != 1 {
+		return records
+	}
+	s := subjects[0]
+	if s.Action != impact.Reveal || !g.IsReferrer(now, caller, s) {
+		return records
+	}
+	s.ByService = true
+	return Requirements(v, []mount.Subject{s})
+}
+
+// Requirements returns those of the subjects themselves. It ignores subjects in other namespaces,
+// whose approvers could not see the request.
 func Requirements(v *state.View, subjects []mount.Subject) (records []string) {
 	if len(subjects) == 0 || v.RevisionOf(required.Fence) == 0 {
 		return nil
@@ -100,7 +119,11 @@ func Requirements(v *state.View, subjects []mount.Subject) (records []string) {
 		if s.Mount == nil || s.View.Namespace() != v.Namespace() || neverWaits(s.Route) {
 			continue
 		}
-		candidates := required.Covering(v, s.Mount.Prefix, s.Name)
+		covering := required.Covering
+		if s.ByService {
+			covering = required.OfPath
+		}
+		candidates := covering(v, s.Mount.Prefix, s.Name)
 		if s.Tree {
 			candidates = append(candidates, required.Below(v, s.Mount.Prefix, s.Name)...)
 		}

@@ -61,7 +61,7 @@ func (g *Guard) EffectsOf(buffer []mount.Subject, v *state.View, t mount.Target,
 
 func (g *Guard) addPath(e *Effects, v *state.View, s engine.Subject) error {
 	add := func(m *mount.Mount, name string) {
-		x := mount.Subject{View: v, Mount: m, Name: name, Tree: s.Tree, Action: s.Action}
+		x := mount.Subject{View: v, Mount: m, Name: name, Tree: s.Tree, Action: s.Action, ByService: s.ByService}
 		if s.Only != (engine.Labels{}) {
 			x.Only = &s.Only
 		}

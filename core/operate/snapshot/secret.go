@@ -80,7 +80,15 @@ func checkApproval(n *namespace, t *target, path string) error {
 	if t.prefix == t.savedPrefix {
 		return nil
 	}
-	for _, record := range required.Candidates(t.savedPrefix, path) {
+	records := required.Candidates(t.savedPrefix, path)
+	schedule, err := n.get(state.SchedulesPrefix + t.savedPrefix + path)
+	if err != nil {
+		return err
+	}
+	if schedule != nil {
+		records = append(records, required.Record(t.savedPrefix, required.ConfigBeside(path)))
+	}
+	for _, record := range records {
 		saved, err := n.get(record)
 		if err != nil {
 			return err

@@ -41,7 +41,8 @@ Timing:
   paused            true stops automatic rotation
 
 New values:
-  rotator           generate: a random value, for secrets read only from here
+  rotator           generate: a random value, for secrets read only from here;
+                    a pattern skips values that Conclave did not generate
                     webhook: your service sets the value in the target system
                     database: accounts and connections of a database mount
                     pki: a new key and certificate, for the class tls-cert
@@ -49,7 +50,6 @@ New values:
                     (empty): manual rotation, with alerts
   webhook           name of the webhook, for rotator=webhook
   role              where to issue, for rotator=pki, such as pki/issue/web
-  strict            true checks every response of the webhook
   password_policy   password policy for generated values`,
 		Example: `  conclave rotation policy create app path='secret/app/*' class=password max_age=90d rotator=generate --dry-run
   conclave rotation policy create certificates class=tls-cert renew_before=30d

@@ -26,10 +26,6 @@ func showRotationPolicy(c *cobra.Command, output json.RawMessage) error {
 	if p.Schedule != "" {
 		window = cmp.Or(window, "1h (default)")
 	}
-	strict := ""
-	if p.Webhook != "" {
-		strict = fmt.Sprint(p.Strict)
-	}
 	t := cli.NewTable("FIELD", "VALUE")
 	for _, field := range (cli.Facts{
 		{"name", p.Name},
@@ -47,7 +43,6 @@ func showRotationPolicy(c *cobra.Command, output json.RawMessage) error {
 		{"rotator", cmp.Or(p.Rotator, "none (manual rotation)")},
 		{"password_policy", p.PasswordPolicy},
 		{"webhook", p.Webhook},
-		{"strict", strict},
 		{"paused", fmt.Sprint(p.Paused)},
 		{"written_by", p.GetWrittenBy()},
 		{"suspended", p.GetSuspended()},
