@@ -249,7 +249,11 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 }
 
 func (op *Op) toPeer() (*peerv1.Call_Op, error) {
-	input, err := anypb.New(op.Input)
+	message := op.Input
+	if call := op.conditional(); call != nil {
+		message = &peerv1.ConditionalCall{Call: call}
+	}
+	input, err := anypb.New(message)
 	w := &peerv1.Call_Op{Verb: string(op.Verb), Path: op.Path, Input: input}
 	if op.Alias != nil {
 		w.AliasVerb, w.AliasPath = string(op.Alias.Verb), op.Alias.Path
@@ -261,6 +265,9 @@ func opFromPeer(w *peerv1.Call_Op) (Op, error) {
 	input, err := w.Input.UnmarshalNew()
 	if err != nil {
 		return Op{}, fault.Wrap(err, fault.Invalid, "a forwarded message has an unknown type: upgrade all nodes to the same version")
+	}
+	if wrapped, ok := input.(*peerv1.ConditionalCall); ok {
+		input = wrapped.Call
 	}
 	op := Op{Verb: engine.Verb(w.Verb), Path: w.Path, Input: input}
 	if w.AliasVerb != "" {

@@ -156,7 +156,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return new(conclavev1.Nothing), c.request.instead(a.tx)
 	}
 	call.Tx = c.veiled(a, target, op, call.Tx)
-	out, err := c.handle(ctx, a, target, call, op.message())
+	out, err := c.handleIfMet(ctx, a, op, call)
 	if err == engine.ErrNoSecret {
 		_, rest := c.core.mounts.Of(a.tx.View, op.Path)
 		err = fault.Wrap(err, fault.NotFound, "there is no secret at %s", strings.TrimSuffix(op.Path, rest)+target.Rest)

@@ -157,6 +157,9 @@ type Route struct {
 	RootNamespace bool
 	// Exists selects the capability of a write: create if it returns false, and otherwise update.
 	Exists func(call *Call) (bool, error)
+	// NamesExisting is set by a write that creates or updates the object that its input names. It
+	// reports whether that object exists, for a request that requires a new one.
+	NamesExisting func(call *Call, input proto.Message) (bool, error)
 	// Environments returns the current and the requested environment of the secret: "" if it has no
 	// label, and nothing if it neither exists nor is created. The input is nil when only a path is
 	// evaluated. Without this hook, a policy that is pinned to environments allows only filtered
@@ -299,6 +302,12 @@ func (r Route) Issuing() Route {
 // Revealing sets Route.Reveals.
 func (r Route) Revealing(c Credential) Route {
 	r.Reveals = &c
+	return r
+}
+
+// Naming sets Route.NamesExisting.
+func (r Route) Naming(exists func(call *Call, input proto.Message) (bool, error)) Route {
+	r.NamesExisting = exists
 	return r
 }
 

@@ -41,7 +41,7 @@ func (s *Router) routes() []engine.Route {
 		engine.Handle(engine.Write, "mounts/*/tune", "update the settings of a mount", s.tuneMount).Shaped(engine.Shape{Decode: decodeTune, Input: tuneInput, Fields: tuneFields, Example: tuneExample}).
 			AffectingFound(impact.Relabel, s.tunedMount),
 		engine.Handle(engine.Read, "mounts/*", "read a mount", s.readMount).Shaped(engine.Shape{Encode: encodeMount, Response: mountSchema}).InVault(engine.Vault{Beside: true}),
-		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Shaped(engine.Shape{Decode: decodeEnable, Input: enableInput, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
+		engine.Handle(engine.Write, "mounts/*", "enable a secrets engine at a path", s.enableMount).Naming(namesMount).Shaped(engine.Shape{Decode: decodeEnable, Input: enableInput, Fields: enableFields, Example: `{"type": "kv", "options": {"version": "2"}}`}),
 		engine.Handle(engine.Delete, "mounts/*", "disable a secrets engine and delete its data", s.disableMount).Accepts(schema.Omitting("path")).
 			AffectingPath(engine.Subject{Action: impact.Destroy | impact.Relocate, Tree: true}),
 		move,
@@ -193,6 +193,15 @@ func (s *Router) disableMount(_ context.Context, call *engine.Call, _ *conclavev
 	}
 	table.Entries = slices.DeleteFunc(table.Entries, func(e *peerv1.MountTable_Entry) bool { return e == gone })
 	return &conclavev1.DisableMountResponse{}, state.Write(tx, TablePath, table, 0)
+}
+
+// namesMount stands in for readMount, whose error for a missing mount is not of the kind NotFound.
+func namesMount(call *engine.Call, _ proto.Message) (bool, error) {
+	_, _, err := mountAt(state.Whole(call.Tx), call.Path)
+	if fault.Is(err, fault.NotFound) {
+		return false, nil
+	}
+	return true, err
 }
 
 func (s *Router) readMount(_ context.Context, call *engine.Call, _ *conclavev1.ReadMountRequest) (*conclavev1.Mount, error) {

@@ -97,7 +97,8 @@ func (s *generic) Call(ctx context.Context, in *conclavev1.CallRequest) (*concla
 	default:
 		return nil, fault.New(fault.Invalid, "the verb must be read, list, write, patch or delete")
 	}
-	r, err := request(ctx, core.Op{Verb: verb, Path: in.Path, Input: &conclavev1.CallRequest{Input: in.Input, IgnoreUnknown: in.IgnoreUnknown}})
+	input := &conclavev1.CallRequest{Input: in.Input, IgnoreUnknown: in.IgnoreUnknown, MustBeNew: in.MustBeNew, Expected: in.Expected}
+	r, err := request(ctx, core.Op{Verb: verb, Path: in.Path, Input: input})
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,10 @@ type CallRequest struct {
 	WrapTtlSeconds uint64 `protobuf:"varint,4,opt,name=wrap_ttl_seconds,json=wrapTtlSeconds,proto3" json:"wrap_ttl_seconds,omitempty"`
 	// Ignores unknown fields with a warning, as Vault does. By default they are an error.
 	IgnoreUnknown bool `protobuf:"varint,5,opt,name=ignore_unknown,json=ignoreUnknown,proto3" json:"ignore_unknown,omitempty"`
+	// Rejects a write if its object already exists.
+	MustBeNew bool `protobuf:"varint,6,opt,name=must_be_new,json=mustBeNew,proto3" json:"must_be_new,omitempty"`
+	// Rejects a write unless a read of its path returns the fields of this JSON object, with the same values.
+	Expected      []byte `protobuf:"bytes,7,opt,name=expected,proto3" json:"expected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +105,20 @@ func (x *CallRequest) GetIgnoreUnknown() bool {
 		return x.IgnoreUnknown
 	}
 	return false
+}
+
+func (x *CallRequest) GetMustBeNew() bool {
+	if x != nil {
+		return x.MustBeNew
+	}
+	return false
+}
+
+func (x *CallRequest) GetExpected() []byte {
+	if x != nil {
+		return x.Expected
+	}
+	return nil
 }
 
 type CallResponse struct {
@@ -1994,13 +2012,15 @@ var File_conclave_v1_auth_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x15conclave/v1/mfa.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x01\n" +
+	"\x16conclave/v1/auth.proto\x12\vconclave.v1\x1a\x1aconclave/v1/identity.proto\x1a\x17conclave/v1/lease.proto\x1a\x15conclave/v1/mfa.proto\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf8\x01\n" +
 	"\vCallRequest\x12\x1c\n" +
 	"\x04verb\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04verb\x12\x1c\n" +
 	"\x04path\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05input\x18\x03 \x01(\fB\x04\x88\xb2\x19\x01R\x05input\x12(\n" +
 	"\x10wrap_ttl_seconds\x18\x04 \x01(\x04R\x0ewrapTtlSeconds\x12%\n" +
-	"\x0eignore_unknown\x18\x05 \x01(\bR\rignoreUnknown\"x\n" +
+	"\x0eignore_unknown\x18\x05 \x01(\bR\rignoreUnknown\x12\x1e\n" +
+	"\vmust_be_new\x18\x06 \x01(\bR\tmustBeNew\x12 \n" +
+	"\bexpected\x18\a \x01(\fB\x04\x88\xb2\x19\x01R\bexpected\"x\n" +
 	"\fCallResponse\x12\x1c\n" +
 	"\x06output\x18\x01 \x01(\fB\x04\x88\xb2\x19\x01R\x06output\x12 \n" +
 	"\bwarnings\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\bwarnings\x12(\n" +

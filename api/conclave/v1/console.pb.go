@@ -585,6 +585,8 @@ type RouteDescription struct {
 	Partial bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
 	// Whether the response can contain a secret.
 	ReturnsSecret bool `protobuf:"varint,7,opt,name=returns_secret,json=returnsSecret,proto3" json:"returns_secret,omitempty"`
+	// Whether the route accepts a write that requires a new object.
+	Creates       bool `protobuf:"varint,8,opt,name=creates,proto3" json:"creates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +666,13 @@ func (x *RouteDescription) GetPartial() bool {
 func (x *RouteDescription) GetReturnsSecret() bool {
 	if x != nil {
 		return x.ReturnsSecret
+	}
+	return false
+}
+
+func (x *RouteDescription) GetCreates() bool {
+	if x != nil {
+		return x.Creates
 	}
 	return false
 }
@@ -818,7 +827,7 @@ const file_conclave_v1_console_proto_rawDesc = "" +
 	"\x0eRoutesResponse\x12\x1a\n" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12\x1e\n" +
 	"\asummary\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\asummary\x125\n" +
-	"\x06routes\x18\x03 \x03(\v2\x1d.conclave.v1.RouteDescriptionR\x06routes\"\xff\x01\n" +
+	"\x06routes\x18\x03 \x03(\v2\x1d.conclave.v1.RouteDescriptionR\x06routes\"\x99\x02\n" +
 	"\x10RouteDescription\x12\x18\n" +
 	"\x04verb\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04verb\x12 \n" +
 	"\btemplate\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\btemplate\x12\x1e\n" +
@@ -827,7 +836,8 @@ const file_conclave_v1_console_proto_rawDesc = "" +
 	"\n" +
 	"free_input\x18\x05 \x01(\bR\tfreeInput\x12\x18\n" +
 	"\apartial\x18\x06 \x01(\bR\apartial\x12%\n" +
-	"\x0ereturns_secret\x18\a \x01(\bR\rreturnsSecret\"\xe7\x01\n" +
+	"\x0ereturns_secret\x18\a \x01(\bR\rreturnsSecret\x12\x18\n" +
+	"\acreates\x18\b \x01(\bR\acreates\"\xe7\x01\n" +
 	"\n" +
 	"RouteField\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x18\n" +

@@ -374,6 +374,51 @@ func (x *Call) GetInstance() string {
 	return ""
 }
 
+// ConditionalCall is the input of a write with a condition. A node of 0.7.0 rejects this type, but would ignore the condition's fields.
+type ConditionalCall struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Call          *v1.CallRequest        `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConditionalCall) Reset() {
+	*x = ConditionalCall{}
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConditionalCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConditionalCall) ProtoMessage() {}
+
+func (x *ConditionalCall) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConditionalCall.ProtoReflect.Descriptor instead.
+func (*ConditionalCall) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ConditionalCall) GetCall() *v1.CallRequest {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
 type ForwardResponse struct {
 	state   protoimpl.MessageState    `protogen:"open.v1"`
 	Results []*ForwardResponse_Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
@@ -385,7 +430,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +442,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_peer_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +455,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ForwardResponse) GetResults() []*ForwardResponse_Result {
@@ -439,7 +484,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +496,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_peer_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +509,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *QuotaReport) GetNode() string {
@@ -502,7 +547,7 @@ type HandoverRequest struct {
 
 func (x *HandoverRequest) Reset() {
 	*x = HandoverRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +559,7 @@ func (x *HandoverRequest) String() string {
 func (*HandoverRequest) ProtoMessage() {}
 
 func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +572,7 @@ func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverRequest.ProtoReflect.Descriptor instead.
 func (*HandoverRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HandoverRequest) GetPublicKey() []byte {
@@ -567,7 +612,7 @@ type HandoverResponse struct {
 
 func (x *HandoverResponse) Reset() {
 	*x = HandoverResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +624,7 @@ func (x *HandoverResponse) String() string {
 func (*HandoverResponse) ProtoMessage() {}
 
 func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +637,7 @@ func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverResponse.ProtoReflect.Descriptor instead.
 func (*HandoverResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HandoverResponse) GetSealedRootKey() []byte {
@@ -614,7 +659,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +671,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +684,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewRequest) GetCertificateRequest() []byte {
@@ -668,7 +713,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +725,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +738,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -718,7 +763,7 @@ type PositionRequest struct {
 
 func (x *PositionRequest) Reset() {
 	*x = PositionRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +775,7 @@ func (x *PositionRequest) String() string {
 func (*PositionRequest) ProtoMessage() {}
 
 func (x *PositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +788,7 @@ func (x *PositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionRequest.ProtoReflect.Descriptor instead.
 func (*PositionRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 type PositionResponse struct {
@@ -756,7 +801,7 @@ type PositionResponse struct {
 
 func (x *PositionResponse) Reset() {
 	*x = PositionResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +813,7 @@ func (x *PositionResponse) String() string {
 func (*PositionResponse) ProtoMessage() {}
 
 func (x *PositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +826,7 @@ func (x *PositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionResponse.ProtoReflect.Descriptor instead.
 func (*PositionResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PositionResponse) GetTerm() uint64 {
@@ -810,7 +855,7 @@ type NextKeyRequest struct {
 
 func (x *NextKeyRequest) Reset() {
 	*x = NextKeyRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +867,7 @@ func (x *NextKeyRequest) String() string {
 func (*NextKeyRequest) ProtoMessage() {}
 
 func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +880,7 @@ func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyRequest.ProtoReflect.Descriptor instead.
 func (*NextKeyRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NextKeyRequest) GetSealedRootKey() []byte {
@@ -862,7 +907,7 @@ type NextKeyResponse struct {
 
 func (x *NextKeyResponse) Reset() {
 	*x = NextKeyResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +919,7 @@ func (x *NextKeyResponse) String() string {
 func (*NextKeyResponse) ProtoMessage() {}
 
 func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +932,7 @@ func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyResponse.ProtoReflect.Descriptor instead.
 func (*NextKeyResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NextKeyResponse) GetPublicKey() []byte {
@@ -914,7 +959,7 @@ type FormatRequest struct {
 
 func (x *FormatRequest) Reset() {
 	*x = FormatRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +971,7 @@ func (x *FormatRequest) String() string {
 func (*FormatRequest) ProtoMessage() {}
 
 func (x *FormatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +984,7 @@ func (x *FormatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRequest.ProtoReflect.Descriptor instead.
 func (*FormatRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FormatRequest) GetAdopt() uint32 {
@@ -958,7 +1003,7 @@ type FormatResponse struct {
 
 func (x *FormatResponse) Reset() {
 	*x = FormatResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1015,7 @@ func (x *FormatResponse) String() string {
 func (*FormatResponse) ProtoMessage() {}
 
 func (x *FormatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1028,7 @@ func (x *FormatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatResponse.ProtoReflect.Descriptor instead.
 func (*FormatResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FormatResponse) GetNewest() uint32 {
@@ -1007,7 +1052,7 @@ type ForwardStreamRequest_Item struct {
 
 func (x *ForwardStreamRequest_Item) Reset() {
 	*x = ForwardStreamRequest_Item{}
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1064,7 @@ func (x *ForwardStreamRequest_Item) String() string {
 func (*ForwardStreamRequest_Item) ProtoMessage() {}
 
 func (x *ForwardStreamRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1113,7 @@ type ForwardStreamResponse_Item struct {
 
 func (x *ForwardStreamResponse_Item) Reset() {
 	*x = ForwardStreamResponse_Item{}
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1125,7 @@ func (x *ForwardStreamResponse_Item) String() string {
 func (*ForwardStreamResponse_Item) ProtoMessage() {}
 
 func (x *ForwardStreamResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1176,7 @@ type Call_Op struct {
 
 func (x *Call_Op) Reset() {
 	*x = Call_Op{}
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1188,7 @@ func (x *Call_Op) String() string {
 func (*Call_Op) ProtoMessage() {}
 
 func (x *Call_Op) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1260,7 @@ type ForwardResponse_Result struct {
 
 func (x *ForwardResponse_Result) Reset() {
 	*x = ForwardResponse_Result{}
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1272,7 @@ func (x *ForwardResponse_Result) String() string {
 func (*ForwardResponse_Result) ProtoMessage() {}
 
 func (x *ForwardResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1285,7 @@ func (x *ForwardResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse_Result.ProtoReflect.Descriptor instead.
 func (*ForwardResponse_Result) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{4, 0}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *ForwardResponse_Result) GetOutput() *anypb.Any {
@@ -1324,7 +1369,7 @@ type QuotaReport_Budget struct {
 
 func (x *QuotaReport_Budget) Reset() {
 	*x = QuotaReport_Budget{}
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1381,7 @@ func (x *QuotaReport_Budget) String() string {
 func (*QuotaReport_Budget) ProtoMessage() {}
 
 func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1394,7 @@ func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport_Budget.ProtoReflect.Descriptor instead.
 func (*QuotaReport_Budget) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{5, 0}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{6, 0}
 }
 
 func (x *QuotaReport_Budget) GetNamespace() string {
@@ -1426,7 +1471,7 @@ var File_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
+	"\x12peer/v1/peer.proto\x12\apeer.v1\x1a\x16conclave/v1/auth.proto\x1a\x17conclave/v1/quota.proto\x1a\x19google/protobuf/any.proto\x1a\x15peer/v1/records.proto\x1a\x15peer/v1/restart.proto\":\n" +
 	"\x0eForwardRequest\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\fR\x04call\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\"\xc0\x01\n" +
@@ -1472,7 +1517,9 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"alias_verb\x18\x04 \x01(\tR\taliasVerb\x12\x1d\n" +
 	"\n" +
-	"alias_path\x18\x05 \x01(\tR\taliasPath\"\xa2\x04\n" +
+	"alias_path\x18\x05 \x01(\tR\taliasPath\"?\n" +
+	"\x0fConditionalCall\x12,\n" +
+	"\x04call\x18\x01 \x01(\v2\x18.conclave.v1.CallRequestR\x04call\"\xa2\x04\n" +
 	"\x0fForwardResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.peer.v1.ForwardResponse.ResultR\aresults\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
@@ -1561,69 +1608,72 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_peer_v1_peer_proto_rawDescData
 }
 
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_peer_v1_peer_proto_goTypes = []any{
 	(*ForwardRequest)(nil),             // 0: peer.v1.ForwardRequest
 	(*ForwardStreamRequest)(nil),       // 1: peer.v1.ForwardStreamRequest
 	(*ForwardStreamResponse)(nil),      // 2: peer.v1.ForwardStreamResponse
 	(*Call)(nil),                       // 3: peer.v1.Call
-	(*ForwardResponse)(nil),            // 4: peer.v1.ForwardResponse
-	(*QuotaReport)(nil),                // 5: peer.v1.QuotaReport
-	(*HandoverRequest)(nil),            // 6: peer.v1.HandoverRequest
-	(*HandoverResponse)(nil),           // 7: peer.v1.HandoverResponse
-	(*RenewRequest)(nil),               // 8: peer.v1.RenewRequest
-	(*RenewResponse)(nil),              // 9: peer.v1.RenewResponse
-	(*PositionRequest)(nil),            // 10: peer.v1.PositionRequest
-	(*PositionResponse)(nil),           // 11: peer.v1.PositionResponse
-	(*NextKeyRequest)(nil),             // 12: peer.v1.NextKeyRequest
-	(*NextKeyResponse)(nil),            // 13: peer.v1.NextKeyResponse
-	(*FormatRequest)(nil),              // 14: peer.v1.FormatRequest
-	(*FormatResponse)(nil),             // 15: peer.v1.FormatResponse
-	(*ForwardStreamRequest_Item)(nil),  // 16: peer.v1.ForwardStreamRequest.Item
-	(*ForwardStreamResponse_Item)(nil), // 17: peer.v1.ForwardStreamResponse.Item
-	(*Call_Op)(nil),                    // 18: peer.v1.Call.Op
-	(*ForwardResponse_Result)(nil),     // 19: peer.v1.ForwardResponse.Result
-	nil,                                // 20: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
-	(*QuotaReport_Budget)(nil),         // 21: peer.v1.QuotaReport.Budget
-	(*v1.TopTalkers_Talker)(nil),       // 22: conclave.v1.TopTalkers.Talker
-	(*MemberRecord)(nil),               // 23: peer.v1.MemberRecord
-	(*anypb.Any)(nil),                  // 24: google.protobuf.Any
-	(*RestartRequest)(nil),             // 25: peer.v1.RestartRequest
-	(*RestartResponse)(nil),            // 26: peer.v1.RestartResponse
+	(*ConditionalCall)(nil),            // 4: peer.v1.ConditionalCall
+	(*ForwardResponse)(nil),            // 5: peer.v1.ForwardResponse
+	(*QuotaReport)(nil),                // 6: peer.v1.QuotaReport
+	(*HandoverRequest)(nil),            // 7: peer.v1.HandoverRequest
+	(*HandoverResponse)(nil),           // 8: peer.v1.HandoverResponse
+	(*RenewRequest)(nil),               // 9: peer.v1.RenewRequest
+	(*RenewResponse)(nil),              // 10: peer.v1.RenewResponse
+	(*PositionRequest)(nil),            // 11: peer.v1.PositionRequest
+	(*PositionResponse)(nil),           // 12: peer.v1.PositionResponse
+	(*NextKeyRequest)(nil),             // 13: peer.v1.NextKeyRequest
+	(*NextKeyResponse)(nil),            // 14: peer.v1.NextKeyResponse
+	(*FormatRequest)(nil),              // 15: peer.v1.FormatRequest
+	(*FormatResponse)(nil),             // 16: peer.v1.FormatResponse
+	(*ForwardStreamRequest_Item)(nil),  // 17: peer.v1.ForwardStreamRequest.Item
+	(*ForwardStreamResponse_Item)(nil), // 18: peer.v1.ForwardStreamResponse.Item
+	(*Call_Op)(nil),                    // 19: peer.v1.Call.Op
+	(*ForwardResponse_Result)(nil),     // 20: peer.v1.ForwardResponse.Result
+	nil,                                // 21: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	(*QuotaReport_Budget)(nil),         // 22: peer.v1.QuotaReport.Budget
+	(*v1.CallRequest)(nil),             // 23: conclave.v1.CallRequest
+	(*v1.TopTalkers_Talker)(nil),       // 24: conclave.v1.TopTalkers.Talker
+	(*MemberRecord)(nil),               // 25: peer.v1.MemberRecord
+	(*anypb.Any)(nil),                  // 26: google.protobuf.Any
+	(*RestartRequest)(nil),             // 27: peer.v1.RestartRequest
+	(*RestartResponse)(nil),            // 28: peer.v1.RestartResponse
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
-	16, // 0: peer.v1.ForwardStreamRequest.items:type_name -> peer.v1.ForwardStreamRequest.Item
-	17, // 1: peer.v1.ForwardStreamResponse.items:type_name -> peer.v1.ForwardStreamResponse.Item
-	18, // 2: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
-	19, // 3: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
-	21, // 4: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
-	22, // 5: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
-	23, // 6: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
-	0,  // 7: peer.v1.ForwardStreamRequest.Item.request:type_name -> peer.v1.ForwardRequest
-	24, // 8: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
-	24, // 9: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
-	20, // 10: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
-	0,  // 11: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
-	1,  // 12: peer.v1.Peer.ForwardStream:input_type -> peer.v1.ForwardStreamRequest
-	6,  // 13: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
-	8,  // 14: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
-	14, // 15: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
-	12, // 16: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
-	10, // 17: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
-	25, // 18: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
-	4,  // 19: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
-	2,  // 20: peer.v1.Peer.ForwardStream:output_type -> peer.v1.ForwardStreamResponse
-	7,  // 21: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
-	9,  // 22: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
-	15, // 23: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
-	13, // 24: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
-	11, // 25: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
-	26, // 26: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
-	19, // [19:27] is the sub-list for method output_type
-	11, // [11:19] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 0: peer.v1.ForwardStreamRequest.items:type_name -> peer.v1.ForwardStreamRequest.Item
+	18, // 1: peer.v1.ForwardStreamResponse.items:type_name -> peer.v1.ForwardStreamResponse.Item
+	19, // 2: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
+	23, // 3: peer.v1.ConditionalCall.call:type_name -> conclave.v1.CallRequest
+	20, // 4: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
+	22, // 5: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
+	24, // 6: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
+	25, // 7: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
+	0,  // 8: peer.v1.ForwardStreamRequest.Item.request:type_name -> peer.v1.ForwardRequest
+	26, // 9: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
+	26, // 10: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
+	21, // 11: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	0,  // 12: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
+	1,  // 13: peer.v1.Peer.ForwardStream:input_type -> peer.v1.ForwardStreamRequest
+	7,  // 14: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
+	9,  // 15: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
+	15, // 16: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
+	13, // 17: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
+	11, // 18: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
+	27, // 19: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
+	5,  // 20: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
+	2,  // 21: peer.v1.Peer.ForwardStream:output_type -> peer.v1.ForwardStreamResponse
+	8,  // 22: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
+	10, // 23: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
+	16, // 24: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
+	14, // 25: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
+	12, // 26: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
+	28, // 27: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
+	20, // [20:28] is the sub-list for method output_type
+	12, // [12:20] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_peer_proto_init() }
@@ -1639,7 +1689,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

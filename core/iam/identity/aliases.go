@@ -19,7 +19,7 @@ import (
 
 func (s *Store) aliasRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "entity-alias", "create an entity alias", s.writeAlias).InVault(writeInVault).Naming(s.namesAlias).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "entity-alias/id", "list aliases", s.listAliases),
 		engine.Handle(engine.Read, "entity-alias/id/*", "read an alias", s.readAlias).Shaped(aliasShape),
 		engine.Handle(engine.Write, "entity-alias/id/*", "update an alias", s.writeAliasByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
@@ -165,6 +165,15 @@ func (s *Store) writeAlias(ctx context.Context, call *engine.Call, in *conclavev
 		in.Name = alias.Name // in its own spelling
 	}
 	return s.changeAlias(ctx, call, in, alias.GetId())
+}
+
+func (s *Store) namesAlias(call *engine.Call, input proto.Message) (bool, error) {
+	in := input.(*conclavev1.WriteAliasRequest)
+	if in.Id != "" {
+		return true, nil
+	}
+	owner, err := s.entityByAlias(state.Whole(call.Tx), in.MountAccessor, in.Name)
+	return owner != "", err
 }
 
 func (s *Store) writeAliasByID(ctx context.Context, call *engine.Call, in *conclavev1.WriteAliasRequest) (*conclavev1.WriteAliasResponse, error) {

@@ -23,7 +23,7 @@ import (
 // engine answers below "identity/", at Vault's paths.
 func (s *Store) engine() *engine.Engine {
 	entities := []engine.Route{
-		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity).InVault(writeInVault).Narrowed(entityAccess).
+		engine.Handle(engine.Write, "entity", "create or update an entity", s.writeEntity).InVault(writeInVault).Narrowed(entityAccess).Naming(namesEntity).
 			Assigning(engine.Assignment{Field: "policies", Sudo: true}),
 		engine.Handle(engine.Write, "entity/merge", "merge entities", s.mergeEntities).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Write, "entity/batch-delete", "delete entities and their aliases", s.deleteEntities).Freeing().InVault(engine.Vault{Missing: engine.Empty}),
@@ -73,6 +73,12 @@ func spelledEntity(tx *state.Tx, name string) (string, error) {
 
 func (s *Store) writeEntity(ctx context.Context, call *engine.Call, in *conclavev1.WriteEntityRequest) (*conclavev1.WriteEntityResponse, error) {
 	return s.changeEntity(ctx, call, in, in.Id, in.Name)
+}
+
+func namesEntity(call *engine.Call, input proto.Message) (bool, error) {
+	in := input.(*conclavev1.WriteEntityRequest)
+	id, err := Named(state.Whole(call.Tx), in.Name)
+	return in.Id != "" || id != "", err
 }
 
 func (s *Store) writeEntityByID(ctx context.Context, call *engine.Call, in *conclavev1.WriteEntityRequest) (*conclavev1.WriteEntityResponse, error) {

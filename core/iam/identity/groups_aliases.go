@@ -63,6 +63,17 @@ func (s *Store) writeGroupAlias(ctx context.Context, call *engine.Call, in *conc
 	return s.changeGroupAlias(ctx, call, in, in.Id)
 }
 
+// namesGroupAlias includes the alias that a group has, because a second one would replace it.
+func (s *Store) namesGroupAlias(call *engine.Call, input proto.Message) (bool, error) {
+	in := input.(*conclavev1.WriteAliasRequest)
+	table, err := s.Groups(state.Whole(call.Tx).View)
+	if err != nil {
+		return false, err
+	}
+	owner := table.byID[in.CanonicalId]
+	return in.Id != "" || owner != nil && owner.Alias != nil, nil
+}
+
 func (s *Store) writeGroupAliasByID(ctx context.Context, call *engine.Call, in *conclavev1.WriteAliasRequest) (*conclavev1.WriteAliasResponse, error) {
 	if in.Id != "" && in.Id != call.Path {
 		return nil, errOtherID

@@ -19,7 +19,7 @@ import (
 
 func (s *Store) groupRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, "group", "create or update a group", s.writeGroup).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group", "create or update a group", s.writeGroup).InVault(writeInVault).Naming(s.namesGroup).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "group/id", "list groups by ID", s.listGroups),
 		engine.Handle(engine.Read, "group/id/*", "read a group", s.readGroup).Shaped(groupShape),
 		engine.Handle(engine.Write, "group/id/*", "update a group", s.writeGroupByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
@@ -28,7 +28,7 @@ func (s *Store) groupRoutes() []engine.Route {
 		engine.Handle(engine.Read, "group/name/*", "read a group", s.readGroupByName),
 		engine.Handle(engine.Write, "group/name/*", "create or update a group", s.writeGroupByName).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.Delete, "group/name/*", "delete a group", s.deleteGroupByName),
-		engine.Handle(engine.Write, "group-alias", "create a group alias", s.writeGroupAlias).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
+		engine.Handle(engine.Write, "group-alias", "create a group alias", s.writeGroupAlias).InVault(writeInVault).Naming(s.namesGroupAlias).Assigning(engine.Assignment{Sudo: true}),
 		engine.Handle(engine.List, "group-alias/id", "list group aliases", s.listGroupAliases),
 		engine.Handle(engine.Read, "group-alias/id/*", "read a group alias", s.readGroupAlias),
 		engine.Handle(engine.Write, "group-alias/id/*", "update a group alias", s.writeGroupAliasByID).InVault(writeInVault).Assigning(engine.Assignment{Sudo: true}),
@@ -54,6 +54,15 @@ func (s *Store) groupsToChange(tx *state.Tx) (*Table, error) {
 
 func (s *Store) writeGroup(ctx context.Context, call *engine.Call, in *conclavev1.WriteGroupRequest) (*conclavev1.WriteGroupResponse, error) {
 	return s.changeGroup(ctx, call, in, in.Id, in.Name)
+}
+
+func (s *Store) namesGroup(call *engine.Call, input proto.Message) (bool, error) {
+	in := input.(*conclavev1.WriteGroupRequest)
+	table, err := s.Groups(state.Whole(call.Tx).View)
+	if err != nil {
+		return false, err
+	}
+	return in.Id != "" || table.spelled(in.Name) != nil, nil
 }
 
 func (s *Store) writeGroupByID(ctx context.Context, call *engine.Call, in *conclavev1.WriteGroupRequest) (*conclavev1.WriteGroupResponse, error) {

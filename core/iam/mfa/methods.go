@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -20,7 +21,7 @@ var errNoMethod = fault.New(fault.NotFound, "there is no such MFA method; see 'c
 func methodRoutes() []engine.Route {
 	list := listShape("methods", "id", new(conclavev1.MFAMethod))
 	return []engine.Route{
-		engine.Handle(engine.Write, "mfa/method/totp", "create a TOTP method, or update the one with this name", createMethod),
+		engine.Handle(engine.Write, "mfa/method/totp", "create a TOTP method, or update the one with this name", createMethod).Naming(namesMethod),
 		engine.Handle(engine.List, "mfa/method/totp", "list TOTP methods", listMethods).Shaped(list),
 		engine.Handle(engine.Write, "mfa/method/totp/{method_id}", "update a TOTP method", updateMethod),
 		engine.Handle(engine.Read, "mfa/method/totp/{method_id}", "read a TOTP method", readMethod),
@@ -41,6 +42,14 @@ func (s settings) method(reference string) *conclavev1.MFAMethod {
 		}
 	}
 	return nil
+}
+
+func namesMethod(call *engine.Call, input proto.Message) (bool, error) {
+	all, err := loadSettings(state.Whole(call.Tx))
+	if err != nil {
+		return false, err
+	}
+	return all.method(input.(*conclavev1.MFAMethod).Name) != nil, nil
 }
 
 func createMethod(ctx context.Context, call *engine.Call, in *conclavev1.MFAMethod) (*conclavev1.MFAMethodID, error) {

@@ -2,11 +2,11 @@ package sys
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/schema"
@@ -47,7 +47,7 @@ func (s *Store) describeRoutes(ctx context.Context, call *engine.Call, in *concl
 		if rest != "" {
 			types := engine.Schema(r, s.mounts.Shapes())
 			d.Fields, d.Partial, d.FreeInput = describeFields(types.Input), types.Input.Partial, types.Input.Elem != nil
-			d.ReturnsSecret = r.Issues || r.Reveals != nil || types.Place != engine.InData || holdsSecret(types.Response)
+			d.ReturnsSecret, d.Creates = s.mounts.ReturnsSecret(r), m.Creates(r)
 		}
 		out.Routes = append(out.Routes, d)
 	}
@@ -62,12 +62,8 @@ func describeFields(input schema.Type) (all []*conclavev1.RouteField) {
 		}
 		all = append(all, &conclavev1.RouteField{
 			Name: f.Name, Type: kind, Description: f.Description, Required: f.Required,
-			Secret: holdsSecret(f), DefaultValue: f.Default, Allowed: f.Allowed,
+			Secret: mount.HoldsSecret(f), DefaultValue: f.Default, Allowed: f.Allowed,
 		})
 	}
 	return all
-}
-
-func holdsSecret(t schema.Type) bool {
-	return t.Secret || t.Elem != nil && holdsSecret(*t.Elem) || slices.ContainsFunc(t.Fields, holdsSecret)
 }
