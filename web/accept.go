@@ -22,7 +22,9 @@ type acceptance struct {
 	Invitation, Password, KeyURL string
 	RecoveryCodes                []string
 	// Next is where the person goes after the acceptance. It is empty before.
-	Next    string
+	Next string
+	// Login is the digest of the token that the acceptance has signed the person in with.
+	Login   string
 	Started time.Time
 }
 
@@ -30,6 +32,15 @@ type acceptance struct {
 func (n *node) acceptPage(r *request) (*view.Page, error) {
 	var a acceptance
 	if n.load(r, acceptPage, &a) != nil || time.Since(a.Started) > time.Hour {
+		a = acceptance{}
+	}
+	if a.Next != "" && r.action() == "saved" {
+		r.setCookie(acceptPage, nil)
+		r.location = a.Next
+		return nil, nil
+	}
+	if a.Next != "" && !n.isSignedIn(r, a.Login) { // the recovery codes end with that login
+		r.setCookie(acceptPage, nil)
 		a = acceptance{}
 	}
 	if r.action() == "open" {
@@ -52,16 +63,22 @@ func (n *node) acceptPage(r *request) (*view.Page, error) {
 	}
 	r.namespace = strings.Trim(who.Namespace, "/")
 	switch {
-	case a.Next != "" && r.action() == "saved":
-		r.setCookie(acceptPage, nil)
-		r.location = a.Next
-		return nil, nil
 	case a.Next != "":
 		return recoveryStep(a), nil
 	case a.KeyURL != "":
 		return n.factorStep(r, a, who)
 	}
 	return n.passwordStep(r, a, who)
+}
+
+// isSignedIn reports whether the browser has a session with a token, and the token is still valid.
+func (n *node) isSignedIn(r *request, tokenDigest string) bool {
+	defer func(namespace string) { r.session, r.namespace = session{}, namespace }(r.namespace)
+	if n.resume(r) != nil || digestOf(r.session.Token) != tokenDigest {
+		return false
+	}
+	r.namespace = r.session.Namespace
+	return r.ask(maySearch) == nil
 }
 
 // shorten leaves out the addresses and the CA, so that an invitation fits in a cookie.
@@ -149,6 +166,7 @@ func (n *node) factorStep(r *request, a acceptance, who *conclavev1.EnrollmentIn
 		r.submit(form, func() error { return n.completeInvitation(r, a, who) })
 		if form.Error == "" {
 			a.Password, a.KeyURL, a.Next, r.location = "", "", cmp.Or(r.location, consolelink.Base(r.namespace)+"sign-in"), ""
+			a.Login = digestOf(r.session.Token)
 			_ = n.store(r, acceptPage, a) // the codes must be shown in any case
 			return recoveryStep(a), nil
 		}
@@ -179,7 +197,7 @@ func (n *node) completeInvitation(r *request, a acceptance, who *conclavev1.Enro
 
 func recoveryStep(a acceptance) *view.Page {
 	return &view.Page{Title: "Save your recovery codes", Lead: "Step 3 of 3: your account is ready", Blocks: []view.Block{view.NewCard("",
-		view.Paragraph{view.Text("If you lose your phone, each code replaces a one-time code once. They are not shown again.")},
+		view.Paragraph{view.Text("If you lose your phone, each code replaces a one-time code once. They are not shown again after you confirm this or sign out.")},
 		view.Code{Label: "Recovery codes", Text: strings.Join(a.RecoveryCodes, "\n")},
 		view.Paragraph{view.Post("I have saved them", acceptPage, "saved").Primary()})}}
 }

@@ -33,6 +33,9 @@ func (c sessionConn) Invoke(ctx context.Context, method string, in, out any, opt
 	if reason := c.r.field(approvalReason); reason != "" {
 		ctx = client.WithApproval(ctx, reason)
 	}
+	if key := c.r.idempotencyKey(method, in.(proto.Message)); key != "" {
+		ctx = c.r.withIdempotencyKey(ctx, key)
+	}
 	err := c.ClientConnInterface.Invoke(ctx, method, in, out, options...)
 	if e := client.FromError(err); e != nil {
 		return &fault.Error{Kind: fault.ParseKind(string(e.Reason)), Msg: e.Message, Code: fault.Code(e.Code), Details: e.Details()}
@@ -48,8 +51,11 @@ func (r *request) auth() conclavev1.AuthClient { return conclavev1.NewAuthClient
 type fields = map[string]any
 
 // send makes a request. The page shows its warnings.
-func (r *request) send(verb, path string, in fields) (out *conclavev1.CallResponse, err error) {
-	request := &conclavev1.CallRequest{Verb: verb, Path: path}
+func (r *request) send(verb, path string, in fields) (*conclavev1.CallResponse, error) {
+	return r.sendRequest(&conclavev1.CallRequest{Verb: verb, Path: path}, in)
+}
+
+func (r *request) sendRequest(request *conclavev1.CallRequest, in fields) (out *conclavev1.CallResponse, err error) {
 	if in != nil {
 		if request.Input, err = json.Marshal(in); err != nil {
 			return nil, err

@@ -37,7 +37,7 @@ func TestWriteThatNeedsApproval(t *testing.T) {
 		}
 	}`)
 	ann := w.signIn("ann")
-	ann.get("secrets/show?path=secret/app").follow("Edit").submit("Save", "Value of key", value).submit("Request approval", "approval_reason", hostileText)
+	ann.get("secrets/show?path=secret/app").follow("Edit").submit("Save", "Value of key", value, "Type of key", "Text").submit("Request approval", "approval_reason", hostileText)
 	request := w.signIn("bob").get("approvals").follow("Request to patch").shows(hostileText).hides(value, "<xss")
 	request.submit("Reveal the input").shows(value).submit("Approve").shows("Approved")
 	w.expect(w.secret("app")["key"], "old")

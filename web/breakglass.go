@@ -112,7 +112,7 @@ func proposePage(r *request) (*view.Page, error) {
 			return err
 		}
 		page.Add(view.Results{planCard(plan)})
-		form.Fields[0].Value, form.Buttons[0].Secondary = digest(string(encode(in))), true
+		form.Fields[0].Value, form.Buttons[0].Secondary = digestOf(in), true
 		form.Buttons = append(form.Buttons, view.Submit{Text: "Propose order", Do: "propose", Danger: true, Denial: cmp.Or(plan.Obstacle, r.denial("update "+ordersPath))})
 		if r.action() != "propose" {
 			return nil

@@ -168,8 +168,8 @@ func issuePage(r *request) (*view.Page, error) {
 		if others := lines(r.text("names")); len(others) > 0 {
 			in["alt_names"] = others
 		}
-		if ttl := r.field("ttl"); ttl != "" {
-			in["ttl"] = ttl
+		if err := r.addTTL(in); err != nil {
+			return err
 		}
 		out, err := call[conclavev1.PKICertificateBundle](r, "write", r.field("role"), in)
 		if err != nil {

@@ -32,6 +32,7 @@ type handler func(*request) (*view.Page, error)
 type entrance interface {
 	acceptsHost(host string) bool
 	connect(*http.Request) grpc.ClientConnInterface
+	withIdempotencyKey(ctx context.Context, key string) context.Context
 	// public returns the handler of a page that needs no session, or nil.
 	public(page string) handler
 	// resume fails with fault.Unauthenticated without a session, and reject then responds.

@@ -5,6 +5,7 @@ package web_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -131,4 +132,60 @@ func TestEditorShowsAndRenamesFields(t *testing.T) {
 	form.submit("Save", "Name of a", "n").shows("already exists").hides(w.password)
 	form.submit("Show current values", "Name of a", "b").shows(w.password).submit("Save", "Name of n", "m").shows("Saved version 2")
 	w.expect(w.secret("app"), fields{"b": w.password, "m": 1.0})
+}
+
+// Versions were compared as texts.
+func TestComparisonSeesTypes(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("secret/data/app", fields{"data": fields{"a": 1, "b": true, "c": nil, "d": []int{1}, "e": fields{}, "same": 1}})
+	w.write("secret/data/app", fields{"data": fields{"a": "1", "b": "true", "c": "", "d": "[1]", "e": "{}", "same": 1}})
+	statuses := w.asRoot().get("secrets/versions?path=secret/app").submit("Compare with current").column("Status")
+	for i, kind := range []string{"number", "boolean", "null", "array", "object"} {
+		if status := statuses[i]; !strings.HasPrefix(status, "Changed") || !strings.HasSuffix(status, "from "+kind+" to string") {
+			t.Errorf("a %s that became a string is %q", kind, status)
+		}
+	}
+	w.expect(statuses[5], "Unchanged")
+}
+
+// Auto looked at the stored type only if the new value resembled JSON.
+func TestAutoKeepsTheType(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	stored := fields{"on": true, "port": 5432.0, "hosts": []any{"a"}, "pool": fields{"size": 1.0}, "none": nil, "name": "a"}
+	w.write("secret/data/app", fields{"data": stored})
+	w.addPerson("blind", allow("secret/data/*", "patch", "secret/metadata/*", "read", "secret/subkeys/*", "read"))
+	form := w.asRoot().get("secrets/edit?path=secret/app")
+	for _, field := range []string{"on", "port", "hosts", "pool", "none"} {
+		for _, value := range []string{"False", "05432", "a, b", `"1"`, "null"} {
+			form.submit("Save", "Value of "+field, value).hasStatus(http.StatusBadRequest).shows("choose Text or JSON")
+		}
+	}
+	form.submit("Save", "Value of on", "1").shows("its type, boolean")
+	w.signIn("blind").get("secrets/edit?path=secret/app").submit("Save", "Value of on", "False").shows("choose Text or JSON")
+	w.expect(w.secret("app"), stored)
+	form.submit("Save", "Value of on", "false", "Value of name", "False", "Value of port", "05432", "Type of port", "Text").shows("Saved version 2")
+	stored["on"], stored["name"], stored["port"] = false, "False", "05432"
+	w.expect(w.secret("app"), stored)
+}
+
+// The editor skipped rows without a value before it checked their names.
+func TestRowsChangeOnlyWhatTheyName(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	const name, value = "Name of the new field", "Value of the new field"
+	stored := fields{"a": "1", "two\nlines": "2", "return\r": "3", "zero\x00": "4"}
+	w.write("secret/data/app", fields{"data": stored})
+	form := w.asRoot().get("secrets/edit?path=secret/app").shows(`"two\nlines" keeps its value`)
+	form.submit("Save", name, "a", value, "other").shows("appears twice")
+	form.submit("Save", "Value of a", "other", name, "b").shows(`"b" has no value`)
+	w.expect(w.secret("app"), stored)
+
+	stored["b"] = "theirs"
+	w.write("secret/data/app", fields{"data": stored})
+	form.submit("Save", name, "b", value, "mine").shows("while you were editing").submit("Save").shows("appears twice")
+	form.get("secrets/edit?path=secret/app").submit("Save", "Value of a", "new").shows("Saved version 3")
+	stored["a"] = "new"
+	w.expect(w.secret("app"), stored)
 }

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -104,6 +105,11 @@ func (l *Local) Serve(ctx context.Context, sign Signer) error {
 
 func (l *Local) acceptsHost(host string) bool                   { return sameSecret(host, l.host) }
 func (l *Local) connect(*http.Request) grpc.ClientConnInterface { return l.conn }
+
+// withIdempotencyKey replaces the random key that the SDK's connection would send.
+func (*Local) withIdempotencyKey(ctx context.Context, key string) context.Context {
+	return client.WithIdempotencyKey(ctx, key)
+}
 
 func sameSecret(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -42,7 +41,12 @@ func (r *request) policyText(name string) (string, error) {
 	return out.GetPolicy(), err
 }
 
-func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+func seenPolicy(text string) seen {
+	if text == "" {
+		return seenMissing
+	}
+	return seen(encode(fields{"policy": text}))
+}
 
 func policyPage(r *request) (page *view.Page, err error) {
 	name, stored := r.query.Get("name"), ""
@@ -62,11 +66,11 @@ func policyPage(r *request) (page *view.Page, err error) {
 		page.Actions = view.Cell{remove.Unless(r.denial("delete " + policyPath + name)).If(name != "default")}
 	}
 	form := &view.Form{
-		Fields: []view.Field{{Control: view.Hidden, Name: "seen", Value: digest(stored)}, nameField, {
+		Fields: []view.Field{seenPolicy(stored).field(), nameField, {
 			Control: view.Editor, Name: "policy", Label: "Policy in HCL", Value: stored, Required: true,
 			Placeholder: "path \"secret/data/app/*\" {\n  capabilities = [\"read\"]\n}",
 			Help:        "“What if” replays the requests of the last 30 days against these rules, and saves nothing.",
-		}},
+		}, attemptField()},
 		Buttons: []view.Submit{{Text: "What if", Do: "what-if", Secondary: true, Denial: r.replayDenial(cmp.Or(name, "{name}"))}, {Text: "Save", Do: "save"}},
 		Command: r.command("policy write {name} policy.hcl"),
 	}
@@ -93,9 +97,8 @@ func (r *request) replayDenial(name string) string {
 	return r.denial("update "+whatIfPath+name, mayAudit)
 }
 
-// applyPolicy compares the stored text with the one that the person has seen, because policies have
-// no check-and-set.
-func (r *request) applyPolicy(seen *view.Field) (view.Block, error) {
+// applyPolicy shows another person's text after a conflict, and the form has then seen that text.
+func (r *request) applyPolicy(known *view.Field) (view.Block, error) {
 	name, text := r.field("name"), r.text("policy")
 	if r.action() != "save" {
 		card := view.NewCard("What would change")
@@ -104,16 +107,16 @@ func (r *request) applyPolicy(seen *view.Field) (view.Block, error) {
 		}
 		return card, nil
 	}
+	if _, err := r.sendIfUnchanged("write", policyPath+name, fields{"policy": text}); !isStale(err) {
+		return nil, r.finish(err, policyLink(name), "Saved the policy %s.", name)
+	}
 	stored, err := r.policyText(name)
 	if unlessMissing(err) != nil {
 		return nil, err
 	}
-	if digest(stored) != seen.Value {
-		seen.Value = digest(stored)
-		return view.NewCard("The stored policy", numbered(stored)),
-			fault.New(fault.Conflict, "nothing was saved, because somebody else has written this policy. It is shown below. Save again to replace it.")
-	}
-	return nil, r.finish(r.write(policyPath+name, fields{"policy": text}), policyLink(name), "Saved the policy %s.", name)
+	*known = seenPolicy(stored).field()
+	return view.NewCard("The stored policy", numbered(stored)),
+		fault.New(fault.Conflict, "nothing was saved, because somebody else has written this policy. It is shown below. Save again to replace it.")
 }
 
 func numbered(text string) (all view.Listing) {

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
@@ -18,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -96,6 +98,20 @@ func (r *request) action() string { return r.field("do") }
 // text returns a posted field as it is, and field without surrounding spaces.
 func (r *request) text(name string) string  { return r.in.PostForm.Get(name) }
 func (r *request) field(name string) string { return strings.TrimSpace(r.text(name)) }
+
+// addTTL adds the posted field "ttl" to an input, unless it is blank. The API would take a number
+// for seconds, and zero for the default.
+func (r *request) addTTL(in fields) error {
+	text := r.field("ttl")
+	if text == "" {
+		return nil
+	}
+	if ttl, ok := span.Parse(text); !ok || ttl < time.Second {
+		return fault.New(fault.Invalid, "enter a duration above zero with its unit, such as 12h or 90d, or leave it blank for the default")
+	}
+	in["ttl"] = text
+	return nil
+}
 
 // isScripted reports whether the console's script sent the request, and isPoll whether no person
 // caused it.

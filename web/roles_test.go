@@ -149,7 +149,7 @@ func TestActionsLeaveTheAPIsAuditRecords(t *testing.T) {
 	page.follow("Compare environments").submit("Find identical values").shows("Same as").hides(w.password)
 	v.send(http.MethodPost, "secrets/show?path=secret/other", url.Values{"do": {"reveal-all"}}).hasStatus(http.StatusForbidden)
 
-	for _, request := range []string{"read", "read", "patch", "read", "write", "read", "delete"} {
+	for _, request := range []string{"read", "read", "read", "patch", "read", "write", "read", "delete"} {
 		var in any
 		if request == "patch" || request == "write" {
 			in = fields{"data": fields{"key": "new"}}
@@ -159,6 +159,6 @@ func TestActionsLeaveTheAPIsAuditRecords(t *testing.T) {
 	w.callAs(api, "read", "secret/data/app/prod", nil)
 	_, _ = api.KV("").Get(t.Context(), "other")
 	want := sorted(w.auditOf("types", "/secret/data"))
-	w.expect(len(want), 9)
+	w.expect(len(want), 10)
 	w.expect(sorted(w.auditOf("clicks", "/secret/data")), want)
 }

@@ -23,6 +23,8 @@ type secret struct {
 	versioned   bool
 	// about is nil if the person may not read the metadata.
 	about *conclavev1.ReadMetadataResponse
+	// edited is set by editedFields.
+	edited changes
 }
 
 func (s *secret) path() string { return s.mount + "/" + s.name }
@@ -96,17 +98,38 @@ const rawField = "(raw value)"
 // values is one audited read. Version 0 is the latest.
 func (r *request) values(s *secret, version uint32) (map[string]string, error) {
 	out, err := r.get(s, version)
-	switch raw := out.GetValue().GetBinary(); {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case out.Value.GetObject() != nil:
-		return dotenv.Fields(out.Value.GetObject()), nil
+	}
+	return textsOf(out.Value), nil
+}
+
+func textsOf(value *conclavev1.Value) map[string]string {
+	switch raw := value.GetBinary(); {
+	case value.GetObject() != nil:
+		return dotenv.Fields(value.GetObject())
 	case utf8.Valid(raw) && !bytes.ContainsRune(raw, 0):
-		return map[string]string{rawField: string(raw)}, nil
+		return map[string]string{rawField: string(raw)}
 	default:
-		return map[string]string{rawField: "base64:" + base64.StdEncoding.EncodeToString(raw)}, nil
+		return map[string]string{rawField: "base64:" + base64.StdEncoding.EncodeToString(raw)}
 	}
 }
+
+// fieldsOf returns nil for a raw value.
+func fieldsOf(value *conclavev1.Value) (all changes) {
+	_ = json.Unmarshal(value.GetObject(), &all)
+	return all
+}
+
+// kindOf names the type of a JSON value. It is empty for no value.
+func kindOf(value json.RawMessage) string {
+	if len(value) == 0 {
+		return ""
+	}
+	return cmp.Or(kindsByFirstByte[value[0]], "number")
+}
+
+var kindsByFirstByte = map[byte]string{'"': "string", 't': "boolean", 'f': "boolean", 'n': "null", '[': "array", '{': "object"}
 
 // keys returns the names of the fields without reading the values. It returns nil if the person may
 // not do that.

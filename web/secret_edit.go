@@ -25,14 +25,12 @@ func encode(value any) json.RawMessage {
 	return text
 }
 
-func (c changes) applyTo(object []byte) (*conclavev1.Value, error) {
+func (c changes) applyTo(stored changes) *conclavev1.Value {
 	all := changes{}
-	if json.Unmarshal(object, &all) != nil {
-		return nil, fault.New(fault.Precondition, "the secret is a raw value without fields; replace it with 'conclave kv put'")
-	}
+	maps.Copy(all, stored)
 	maps.Copy(all, c)
 	maps.DeleteFunc(all, func(_ string, value json.RawMessage) bool { return value == nil })
-	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: encode(all)}}, nil
+	return &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: encode(all)}}
 }
 
 // isPatch reports whether a merge patch would set exactly these values.
@@ -65,22 +63,42 @@ func (r *request) entries(keys []string) (all []view.Entry) {
 		}
 	}
 	if len(all) == 0 {
-		for _, key := range keys {
-			all = append(all, view.Entry{Key: key, Stored: key})
-		}
+		all = withStored(nil, keys)
 	}
 	return append(all, view.Entry{})
 }
 
-func changesIn(entries []view.Entry) (changes, error) {
-	all := changes{}
+// isEditable reports whether a browser sends the name of a field back as it is.
+func isEditable(key string) bool { return !strings.ContainsAny(key, "\r\n\x00") }
+
+// withStored starts the rows with one for each editable key that has none.
+func withStored(entries []view.Entry, keys []string) (all []view.Entry) {
+	hasRow := map[string]bool{}
 	for _, e := range entries {
-		switch _, twice := all[e.Key]; {
-		case e.Value == "" && e.Mode != view.Removed && e.Mode != view.AsEmpty:
+		hasRow[e.Stored] = true
+	}
+	for _, key := range keys {
+		if isEditable(key) && !hasRow[key] {
+			all = append(all, view.Entry{Key: key, Stored: key})
+		}
+	}
+	return append(all, entries...)
+}
+
+func changesIn(entries []view.Entry) (changes, error) {
+	all, named := changes{}, map[string]bool{}
+	for _, e := range entries {
+		blank, twice := e.Value == "" && e.Mode != view.Removed && e.Mode != view.AsEmpty, named[e.Key]
+		named[e.Key] = true
+		switch {
+		case blank && e.Key == "":
 		case e.Key == "":
 			return nil, fault.New(fault.Invalid, "each value needs a name")
 		case twice:
-			return nil, fault.New(fault.Invalid, "the field %q appears twice", e.Key)
+			return nil, fault.New(fault.Invalid, "the field %q appears twice; enter its value in one row, and clear the other", e.Key)
+		case blank && e.Stored == "":
+			return nil, fault.New(fault.Invalid, "the field %q has no value; enter one, or choose the type Empty", e.Key)
+		case blank:
 		case e.Value != "" && (e.Mode == view.Removed || e.Mode == view.AsEmpty):
 			return nil, fault.New(fault.Invalid, "the type %s would discard the value of %q; clear the value, or choose another type", e.Mode, e.Key)
 		case e.Mode == view.Removed:
@@ -101,31 +119,27 @@ func changesIn(entries []view.Entry) (changes, error) {
 	return all, nil
 }
 
-// resemblesJSON reports whether a text could be meant as a number, boolean, null, array or object.
-func resemblesJSON(text string) bool {
-	text = strings.TrimSpace(text)
-	return strings.IndexAny(text, "{[") == 0 || json.Valid([]byte(text)) && text[0] != '"'
-}
-
-// keepTypes chooses JSON for the automatic entries of fields that are not strings. It reads the
-// secret only if a new value is ambiguous.
-func (r *request) keepTypes(s *secret, entries []view.Entry) error {
-	var stored changes
+// keepTypes chooses JSON for the automatic entries of fields that are not strings, and rejects a
+// value of another type than the stored one.
+func (r *request) keepTypes(s *secret, seen uint32, entries []view.Entry) (err error) {
 	for i, e := range entries {
-		if e.Mode != view.Auto || !resemblesJSON(e.Value) {
+		if e.Mode != view.Auto || e.Value == "" {
 			continue
 		}
-		if stored == nil && r.may(s.check("read", "data")) {
-			out, err := r.get(s, 0)
-			if unlessMissing(err) != nil {
+		var stored changes
+		if r.may(s.check("read", "data")) {
+			if stored, err = r.editedFields(s, seen); err != nil {
 				return err
 			}
-			_ = json.Unmarshal(out.GetValue().GetObject(), &stored) // a raw or deleted value has no fields
 		}
-		switch old := stored[cmp.Or(e.Stored, e.Key)]; {
-		case old == nil || string(old) == "null":
+		value := []byte(strings.TrimSpace(e.Value))
+		switch kind := kindOf(stored[e.Stored]); {
+		case kind == "string":
+		case kind == "", kind == "null":
 			return fault.New(fault.Invalid, "the type of %q is unknown; choose Text or JSON", e.Key)
-		case old[0] != '"':
+		case !json.Valid(value), kindOf(value) != kind:
+			return fault.New(fault.Invalid, "the value of %q is not valid JSON of its type, %s; correct it, or choose Text or JSON to change the type", e.Key, kind)
+		default:
 			entries[i].Mode = view.AsJSON
 		}
 	}
@@ -147,29 +161,47 @@ func (r *request) warnOfSpaces(entries []view.Entry) {
 // knownDeleted is a form field. It is set if the person was told that there are no fields to keep.
 const knownDeleted = "deleted"
 
+// editedFields returns the version that the person has seen, and reads it at most once. A repeated
+// save thus builds the same request, although its first attempt has written a newer version.
+func (r *request) editedFields(s *secret, seen uint32) (changes, error) {
+	if s.edited != nil || seen == 0 {
+		return s.edited, nil
+	}
+	out, err := r.get(s, 0)
+	isOutdated := err == nil && out.Version.GetVersion() != seen
+	if isOutdated {
+		out, err = r.get(s, seen)
+	}
+	switch {
+	case err == nil:
+		if s.edited = fieldsOf(out.Value); s.edited == nil {
+			return nil, fault.New(fault.Precondition, "the secret is a raw value without fields; replace it with 'conclave kv put'")
+		}
+	case !fault.Is(err, fault.NotFound):
+		return nil, err
+	case r.field(knownDeleted) != "":
+		s.edited = changes{}
+	case isOutdated:
+		return nil, fault.New(fault.Conflict, "version %d was replaced while you were editing; check the secret, and open Edit again", seen)
+	default:
+		return nil, fault.New(fault.Precondition, "nothing was saved, because the latest version is deleted and its other fields would be lost. "+
+			"Undelete it under Versions, or open Edit to start without fields.")
+	}
+	return s.edited, nil
+}
+
 // save changes some fields of the version that the person has seen. Version 0 creates the secret.
 func (r *request) save(s *secret, seen uint32, c changes, labels *conclavev1.Metadata) error {
-	current := []byte("{}")
-	if seen > 0 {
-		if c.isPatch() && labels == nil && !s.isGone() && r.denial(s.check("patch", "data")) == "" {
-			out, err := r.kv().Patch(r.ctx, &conclavev1.PatchRequest{Mount: s.mount, Path: s.name, MergePatch: encode(c), CheckAndSet: &seen})
-			return r.saved(s, out, err)
-		}
-		switch out, err := r.get(s, 0); {
-		case err == nil:
-			current = out.Value.GetObject()
-		case !fault.Is(err, fault.NotFound):
-			return err
-		case r.field(knownDeleted) == "":
-			return fault.New(fault.Precondition, "nothing was saved, because the latest version is deleted and its other fields would be lost. "+
-				"Undelete it under Versions, or open Edit to start without fields.")
-		}
+	patches := seen > 0 && c.isPatch() && labels == nil && r.field(knownDeleted) == "" && !s.isGone()
+	if patches && r.denial(s.check("patch", "data")) == "" {
+		out, err := r.kv().Patch(r.ctx, &conclavev1.PatchRequest{Mount: s.mount, Path: s.name, MergePatch: encode(c), CheckAndSet: &seen})
+		return r.saved(s, out, err)
 	}
-	value, err := c.applyTo(current)
+	stored, err := r.editedFields(s, seen)
 	if err != nil {
 		return err
 	}
-	out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: value, CheckAndSet: &seen, Metadata: labels})
+	out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: c.applyTo(stored), CheckAndSet: &seen, Metadata: labels})
 	return r.saved(s, out, withClassAdvice(err))
 }
 
@@ -214,13 +246,18 @@ func editPage(r *request, s *secret) (*view.Page, error) {
 		return page.Add(view.Notice{Tone: view.Neutral, Text: "Loading the field names is an audited read. The values stay hidden.", Actions: load}), nil
 	}
 	form := &view.Form{
-		Fields: []view.Field{versionField(version)}, Entries: r.entries(keys), Buttons: []view.Submit{{Text: "Save", Do: "save", Denial: r.editDenial(s)}},
+		Fields: []view.Field{versionField(version), attemptField()}, Entries: r.entries(keys), Buttons: []view.Submit{{Text: "Save", Do: "save", Denial: r.editDenial(s)}},
 		Cancel: s.link("show"), Command: r.kvCommand("patch", s, " --cas {version} NAME=VALUE"),
 	}
 	page.Lead = "Fields that you leave blank keep their values. Saving creates a new version."
 	if s.isGone() && !r.posted() || r.field(knownDeleted) != "" {
 		page.Lead = "The latest version has no value, so the new version will have only the fields that you enter."
 		form.Fields = append(form.Fields, view.Field{Control: view.Hidden, Name: knownDeleted, Value: "true"})
+	}
+	for _, key := range keys {
+		if !isEditable(key) {
+			page.Add(view.Notice{Tone: view.Neutral, Text: fmt.Sprintf("The field %q keeps its value. A browser would change its name, so edit it with 'conclave kv patch'.", key)})
+		}
 	}
 	if form.Entries[0].Stored != "" {
 		form.Buttons = append(form.Buttons, view.Submit{Text: "Show current values", Do: "show", Secondary: true, Denial: r.denial(s.check("read", "data"))})
@@ -229,7 +266,7 @@ func editPage(r *request, s *secret) (*view.Page, error) {
 		r.submit(form, func() error { return r.showCurrent(s, form.Entries) })
 	}
 	if r.action() == "save" {
-		r.submit(form, func() error { return r.saveEdit(s, form) })
+		r.submit(form, func() error { return r.saveEdit(s, form, keys) })
 	}
 	return page.Add(view.NewCard("", form)), nil
 }
@@ -246,19 +283,15 @@ func (r *request) showCurrent(s *secret, entries []view.Entry) error {
 
 // withRenames turns each renamed entry into a removal and a new field. The result can have stored
 // values, so it must not be shown.
-func (r *request) withRenames(s *secret, entries []view.Entry) (all []view.Entry, err error) {
-	var stored changes
+func (r *request) withRenames(s *secret, seen uint32, entries []view.Entry) (all []view.Entry, err error) {
 	for _, e := range entries {
 		if e.Stored == "" || e.Key == e.Stored {
 			all = append(all, e)
 			continue
 		}
-		if stored == nil {
-			out, err := r.get(s, 0)
-			if err != nil {
-				return nil, err
-			}
-			_ = json.Unmarshal(out.Value.GetObject(), &stored) // a raw value has no fields
+		stored, err := r.editedFields(s, seen)
+		if err != nil {
+			return nil, err
 		}
 		switch {
 		case stored[e.Key] != nil:
@@ -273,16 +306,31 @@ func (r *request) withRenames(s *secret, entries []view.Entry) (all []view.Entry
 	return all, nil
 }
 
-func (r *request) saveEdit(s *secret, form *view.Form) error {
+// saveEdit moves the form to the current version, which has the keys, after a conflict.
+func (r *request) saveEdit(s *secret, form *view.Form, keys []string) error {
 	seen, err := parseVersion(r.field("version"))
 	if err != nil {
 		return err
 	}
-	if err := r.keepTypes(s, form.Entries); err != nil {
+	if err = r.saveEntries(s, seen, form); !fault.Is(err, fault.Conflict) {
+		return err
+	}
+	other, unknown := r.latest(s)
+	if unknown != nil || other.GetVersion() == seen {
+		return err
+	}
+	form.Fields[0], form.Entries = versionField(other.GetVersion()), withStored(form.Entries, keys)
+	return fault.New(fault.Conflict, "nothing was saved, because %s wrote version %d while you were editing. "+
+		"Your input is still below. Save again to apply it to that version; the fields that you left blank keep their new values.",
+		cmp.Or(other.GetCreatedBy(), "somebody"), other.GetVersion())
+}
+
+func (r *request) saveEntries(s *secret, seen uint32, form *view.Form) error {
+	if err := r.keepTypes(s, seen, form.Entries); err != nil {
 		return err
 	}
 	r.warnOfSpaces(form.Entries)
-	entries, err := r.withRenames(s, form.Entries)
+	entries, err := r.withRenames(s, seen, form.Entries)
 	if err != nil {
 		return err
 	}
@@ -293,17 +341,7 @@ func (r *request) saveEdit(s *secret, form *view.Form) error {
 	if err := r.confirmLoss(form, s, func(field string) bool { value, has := changed[field]; return has && value == nil }); err != nil {
 		return err
 	}
-	if err = r.save(s, seen, changed, nil); !fault.Is(err, fault.Conflict) {
-		return err
-	}
-	other, unknown := r.latest(s)
-	if unknown != nil || other.GetVersion() == seen {
-		return err
-	}
-	form.Fields[0] = versionField(other.GetVersion())
-	return fault.New(fault.Conflict, "nothing was saved, because %s wrote version %d while you were editing. "+
-		"Your input is still below. Save again to apply it to that version; the fields that you left blank keep their new values.",
-		cmp.Or(other.GetCreatedBy(), "somebody"), other.GetVersion())
+	return r.save(s, seen, changed, nil)
 }
 
 func (r *request) pathField() view.Field {
@@ -321,7 +359,7 @@ func (r *request) target() (*secret, error) {
 
 func newSecretPage(r *request) (*view.Page, error) {
 	form := &view.Form{
-		Fields: []view.Field{r.pathField()}, Entries: r.entries(nil), More: labelFields(nil),
+		Fields: []view.Field{r.pathField(), attemptField()}, Entries: r.entries(nil), More: labelFields(nil),
 		Buttons: []view.Submit{{Text: "Create secret"}}, Cancel: "secrets", Command: r.command("kv put {path} --cas 0 NAME=VALUE"),
 	}
 	form.Refill(url.Values{"class": {r.query.Get("class")}})
@@ -329,9 +367,6 @@ func newSecretPage(r *request) (*view.Page, error) {
 		s, err := r.target()
 		if err != nil {
 			return err
-		}
-		if slices.ContainsFunc(form.Entries, func(e view.Entry) bool { return e.Key != "" && e.Value == "" && e.Mode == view.AsText }) {
-			return fault.New(fault.Invalid, "a field has no value; enter one, or choose the type Empty")
 		}
 		r.warnOfSpaces(form.Entries)
 		values, err := changesIn(form.Entries)

@@ -25,6 +25,7 @@ func importPage(r *request) (*view.Page, error) {
 				Control: view.Checks, Name: "options", Label: "Options", Options: []string{mergeOption, expandOption},
 				Help: "An update replaces the fields that the file names, and keeps the others.",
 			},
+			attemptField(),
 		},
 		More: labelFields(nil), Buttons: []view.Submit{{Text: "Import"}}, Cancel: "secrets",
 	}

@@ -52,9 +52,7 @@ func labelFields(m *conclavev1.Metadata) []view.Field {
 // fields does not undo another person's change.
 func tracked(all []view.Field) []view.Field {
 	for _, f := range all {
-		if f.Control != view.Password || f.Value != "" { // also if empty, so that a rejected form keeps what it first showed
-			all = append(all, view.Field{Control: view.Hidden, Name: "was." + f.Name, Value: f.Value})
-		}
+		all = append(all, view.Field{Control: view.Hidden, Name: "was." + f.Name, Value: f.Value})
 	}
 	return all
 }
@@ -98,10 +96,4 @@ func labelsPage(r *request, s *secret) (*view.Page, error) {
 		return r.finish(err, s.link("show"), "Saved the labels of %s.", s.path())
 	})
 	return s.actionPage("Edit labels").Add(view.NewCard("", form)), nil
-}
-
-// isOutdated reports whether saving a tracked field would undo a change that the form did not show.
-func (r *request) isOutdated(name, stored string) bool {
-	stored = strings.ReplaceAll(stored, "\r\n", "\n")
-	return stored != r.text("was."+name) && stored != r.text(name)
 }

@@ -80,14 +80,16 @@ func (r *request) versionActions(s *secret, v *conclavev1.Version) view.Cell {
 
 // changesSince reads two versions. It shows their values only if the person has asked for them.
 func (r *request) changesSince(s *secret, version uint32) (view.Block, error) {
-	before, err := r.values(s, version)
+	earlier, err := r.get(s, version)
 	if err != nil {
 		return nil, err
 	}
-	after, err := r.values(s, 0)
+	latest, err := r.get(s, 0)
 	if err != nil {
 		return nil, err
 	}
+	before, after := textsOf(earlier.Value), textsOf(latest.Value)
+	typedBefore, typedAfter := fieldsOf(earlier.Value), fieldsOf(latest.Value)
 	show := func(string) view.Span { return view.Masked() }
 	if r.action() == "reveal" {
 		show = view.Revealed
@@ -99,16 +101,19 @@ func (r *request) changesSince(s *secret, version uint32) (view.Block, error) {
 	for _, key := range slices.Compact(keys) {
 		old, had := before[key]
 		current, has := after[key]
-		change := "changed"
+		change, retyped := "changed", ""
+		wasKind, kind := kindOf(typedBefore[key]), kindOf(typedAfter[key])
 		switch {
 		case !had:
 			change = "added"
 		case !has:
 			change = "removed"
+		case wasKind != kind:
+			retyped = "from " + wasKind + " to " + kind
 		case old == current:
 			change = "unchanged"
 		}
-		t.Add(view.Mono(key), badge(change), show(old).If(had), show(current).If(has))
+		t.Add(view.Mono(key), view.Cell{badge(change), view.Muted(retyped)}, show(old).If(had), show(current).If(has))
 	}
 	card := view.NewCard(fmt.Sprint("Changes since version ", version), t)
 	card.Actions = view.Cell{view.Post("Reveal values", r.here(), "reveal")}
@@ -125,7 +130,7 @@ func rollbackPage(r *request, s *secret) (*view.Page, error) {
 		return nil, nil
 	}
 	form := &view.Form{
-		Fields: []view.Field{versionField(s.about.GetCurrentVersion())}, Buttons: []view.Submit{{Text: "Roll back"}},
+		Fields: []view.Field{versionField(s.about.GetCurrentVersion()), attemptField()}, Buttons: []view.Submit{{Text: "Roll back"}},
 		Cancel: s.link("versions"), Command: r.kvCommand("rollback", s, fmt.Sprint(" --version ", version)),
 	}
 	r.submit(form, func() error {

@@ -48,6 +48,7 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 		Fields: []view.Field{
 			{Name: "name", Label: "Name", Placeholder: "hosting", Required: true, Focus: true, Mono: true, Help: "What the token is for."},
 			{Name: "ttl", Label: "Valid for", Placeholder: "90d", Mono: true, Help: "At most 366d. The token cannot be renewed."},
+			attemptField(),
 		},
 		More:    []view.Field{{Name: "addresses", Label: "Address of the cluster", Placeholder: "HOST:443", Mono: true, Help: "Where the service reaches the gRPC port."}},
 		Command: r.command("env token create --service %s --env %s --name {name}{ttl?--ttl=}{addresses?--addr=}", e.service.id(), e.Name),
@@ -55,8 +56,8 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 	var created *conclavev1.ServiceToken
 	r.submit(form, func() error {
 		in := fields{"name": r.field("name"), "addresses": strings.Fields(strings.ReplaceAll(r.field("addresses"), ",", " "))}
-		if ttl := r.field("ttl"); ttl != "" {
-			in["ttl"] = ttl
+		if err := r.addTTL(in); err != nil {
+			return err
 		}
 		out, err := call[conclavev1.ServiceToken](r, "write", e.tokens(), in)
 		if err == nil {

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -56,6 +58,10 @@ var (
 )
 
 func (n *node) connect(in *http.Request) grpc.ClientConnInterface { return n.dial(in) }
+
+func (*node) withIdempotencyKey(ctx context.Context, key string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "conclave-idempotency-key", key)
+}
 
 func (n *node) acceptsHost(host string) bool {
 	name := (&url.URL{Host: host}).Hostname()

@@ -64,7 +64,7 @@ func TestNewEngineGetsListsAndForms(t *testing.T) {
 	widget := v.get("mounts/list?path=shop/widgets").follow("blue").shows("ttl3600")
 	edit := widget.follow("Write")
 	s.JSON(engine.Write, "shop/widgets/blue", `{"ttl": 60}`)
-	edit.submit("Write", "in_key_bits", "384")
+	edit.submit("Write", "in_key_bits", "384").shows("has changed since you read it (ttl)").follow("Edit its settings").submit("Write", "in_key_bits", "384")
 	stored := s.JSON(engine.Read, "shop/widgets/blue", "")
 	if got := fmt.Sprintln(stored["ttl"], stored["allowed_domains"], stored["no_store"], stored["key_type"], stored["key_bits"]); got != "60 [a b] true ec 384\n" {
 		t.Errorf("the widget has %s", got)

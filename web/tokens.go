@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -30,7 +31,18 @@ func tokensPage(r *request) (*view.Page, error) {
 		name := view.Text(cmp.Or(token.DisplayName, accessor)).To(link("access/token", "accessor", accessor))
 		t.Add(name, each(token.Policies, view.Tag), view.Time(token.Created), expiryOf(token))
 	}
-	return r.accessPage(r.creating("New token", "auth/token/create"), view.NewCard("", r.paged(t, out.Next))), nil
+	return r.accessPage(r.creating("New token", "auth/token/create-orphan"), view.NewCard("", r.paged(t, out.Next))), nil
+}
+
+// checkOutlivesSession rejects the creation of a child token. It would be revoked with the
+// console's login, whatever its TTL says.
+func checkOutlivesSession(route *conclavev1.RouteDescription, in fields) error {
+	if !strings.HasPrefix(route.Template, "auth/token/create/") || string(encode(in["no_parent"])) == "true" {
+		return nil
+	}
+	return fault.New(fault.Precondition, "no token was created, because it would be revoked when your login ends. "+
+		"Set no_parent to true under More options, which needs a token role for orphans or the sudo capability. "+
+		"For a service, create a service token under Services.")
 }
 
 func expiryOf(token *conclavev1.LookupTokenResponse) view.Span {

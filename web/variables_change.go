@@ -52,6 +52,8 @@ type change struct {
 	warnings []string
 	// annotations give renamed variables their notes and declared kinds after the change.
 	annotations []fields
+	// done is set if the change only removes variables that are gone.
+	done bool
 	// next is the page that confirms the change. The default is the grid.
 	next string
 }
@@ -77,6 +79,9 @@ func digestOf(shown ...any) string { return fmt.Sprintf("%x", sha256.Sum256(enco
 func (r *request) reviewAndSave(e environment, form *view.Form, c change) error {
 	if c.in["sensitivity"] = r.field("sensitivity"); c.typed == nil {
 		c.typed = c.in
+	}
+	if c.done && r.action() == "save" {
+		return r.alreadySaved(e, c)
 	}
 	if r.field(approvalReason) != "" { // the approval must be for the change, and not for a dry run
 		return r.saveChange(e, c)
@@ -106,6 +111,9 @@ func (r *request) reviewAndSave(e environment, form *view.Form, c change) error 
 		review.Button, unconfirmed = "Propose for "+e.Name, nil
 		consents = []view.Field{{Name: "reason", Label: "Reason for the reviewers", Value: r.field("reason"), Required: true}}
 	case len(plan.Added)+len(plan.Changed)+len(plan.Removed)+len(plan.Granted) == 0 && e.Unknown == "":
+		if r.action() == "save" {
+			return r.alreadySaved(e, c)
+		}
 		review.Title, review.Button = "Nothing changes in "+e.title(), ""
 	}
 	review.Fields = append(review.Fields, consents...)
@@ -121,6 +129,12 @@ func (r *request) reviewAndSave(e environment, form *view.Form, c change) error 
 		return errReviewAgain
 	}
 	return err
+}
+
+// alreadySaved ends a save that has nothing left to do, as when the response to its first attempt
+// was lost.
+func (r *request) alreadySaved(e environment, c change) error {
+	return r.finish(nil, cmp.Or(c.next, e.service.link("show")), "Saved. %s already has your changes.", e.title())
 }
 
 var errReviewAgain = fault.New(fault.Conflict, "nothing was saved, because something has changed since your review. Your input is kept; review it again.")

@@ -284,6 +284,7 @@ func (ed *editor) change() (change, error) {
 		delete(unset, row.Name)
 	}
 	c.in, c.typed = fields{"set": byKey(set), "unset": byKey(unset)}, typed
+	c.done = len(set)+len(unset) == 0
 	return c, nil
 }
 

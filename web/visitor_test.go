@@ -187,6 +187,9 @@ func (d *document) submit(text string, pairs ...string) *document {
 			if isGiven {
 				value = given
 			}
+			if attribute(n, "type") == "text" { // as in browsers
+				value = strings.NewReplacer("\r", "", "\n", "").Replace(value)
+			}
 			values.Add(name, value)
 		}
 	}

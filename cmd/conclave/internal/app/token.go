@@ -36,6 +36,9 @@ without a stored secret; see "conclave app identity add --help".`,
 		if in.Name == "" {
 			return cli.Usagef("say what the token is for with --name, such as --name hosting")
 		}
+		if c.Flags().Changed("ttl") && in.TtlSeconds == 0 {
+			return cli.Usagef("--ttl must be above zero, such as --ttl 90d; a service token always expires")
+		}
 		t, err := cli.CallRoute(c, "write", app+"/tokens", in, new(conclavev1.ServiceToken))
 		if err != nil {
 			return err
