@@ -27,7 +27,7 @@ func TestImportIntoAMountThatRequiresAClass(t *testing.T) {
 		shows("Use password for a password, or variables")
 
 	form := v.get("secrets/import?path=secret/env").hides("conclave import env") // it replaces all fields
-	form.submit("Import", "file", "K=ENC[AES256_GCM,data:a]", "owner", "shop").shows("nothing was imported", "encrypted with sops")
+	form.submit("Import", "file", "K=ENC[AES256_GCM,data:a]", "owner", "shop").shows("Nothing was imported", "encrypted with sops")
 	form.submit("Import", "file", file).shows("missing: owner")
 	form.submit("Import", "file", file, "owner", "shop").shows("Saved version 1")
 	w.expect(classOf("env"), "variables")
