@@ -1,7 +1,6 @@
 package core
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -40,7 +39,7 @@ func (c *call) handleIfMet(ctx context.Context, a *attempt, op *Op, call *engine
 	}
 	before := a.tx.View.Begin(true) // without the route's changes
 	if condition.MustBeNew {
-		err = checkNew(ctx, op, *call, before)
+		err = c.checkNew(ctx, a, op, *call, before)
 	}
 	if err == nil && len(condition.Expected) > 0 {
 		err = c.checkExpected(ctx, a, op, *call, before)
@@ -53,7 +52,7 @@ func (c *call) handleIfMet(ctx context.Context, a *attempt, op *Op, call *engine
 	return out, nil
 }
 
-func checkNew(ctx context.Context, op *Op, call engine.Call, before *state.Tx) (err error) {
+func (c *call) checkNew(ctx context.Context, a *attempt, op *Op, call engine.Call, before *state.Tx) (err error) {
 	m, route, exists := op.target.Mount, op.target.Route, false
 	call.Tx = before.Below(m.Prefix)
 	switch {
@@ -66,7 +65,7 @@ func checkNew(ctx context.Context, op *Op, call engine.Call, before *state.Tx) (
 	case route.Exists != nil:
 		exists, err = route.Exists(&call)
 	default:
-		_, err = readObject(ctx, m.Reader(route), call)
+		_, err = c.readObject(ctx, a, op, call)
 		if fault.Is(err, fault.NotFound) {
 			return nil
 		}
@@ -78,25 +77,17 @@ func checkNew(ctx context.Context, op *Op, call engine.Call, before *state.Tx) (
 	return err
 }
 
-// checkExpected requires the permission to read the object, because the outcome reveals its values.
 func (c *call) checkExpected(ctx context.Context, a *attempt, op *Op, call engine.Call, before *state.Tx) error {
-	read := &Op{Verb: engine.Read, Path: op.Path, Input: new(conclavev1.CallRequest)}
 	reader := op.target.Mount.Reader(op.target.Route)
 	if op.Verb != engine.Write || reader == nil || c.core.mounts.ReturnsSecret(reader) {
 		return fault.New(fault.Invalid, "%s %s cannot expect values, which only a write of readable settings can", op.Verb, op.Path)
-	}
-	if _, _, err := c.authorize(a, read); err != nil {
-		return err
-	}
-	if len(read.controls) > 0 {
-		return fault.New(fault.Denied, "reading %s requires approval, so a write cannot expect its values; send the write without them", op.Path)
 	}
 	expected := op.conditional().Expected
 	if err := op.target.Route.CheckLimits(expected); err != nil {
 		return err
 	}
 	call.Tx = before.Below(op.target.Mount.Prefix)
-	object, err := readObject(ctx, reader, call)
+	object, err := c.readObject(ctx, a, op, call)
 	if fault.Is(err, fault.NotFound) {
 		return fault.New(fault.Conflict, "nothing was saved, because %s was deleted after you read it; create it again if you need it", op.Path)
 	} else if err != nil {
@@ -114,22 +105,31 @@ func (c *call) checkExpected(ctx context.Context, a *attempt, op *Op, call engin
 	return err
 }
 
-// readObject runs a read in place of the write that the call was made for. Whatever the read
-// changes or issues is discarded with the call.
-func readObject(ctx context.Context, reader *engine.Route, call engine.Call) (proto.Message, error) {
-	call.Route, call.Warnings, call.Facts, call.Uses = reader, nil, nil, nil
-	in, err := reader.Decode(nil)
+// readObject runs the read of a write's path. The caller needs the permission for it, because the
+// outcome reveals what is stored. Whatever the read changes is discarded with the call.
+func (c *call) readObject(ctx context.Context, a *attempt, write *Op, call engine.Call) (proto.Message, error) {
+	read := &Op{Verb: engine.Read, Path: write.Path, Input: new(conclavev1.CallRequest)}
+	if _, _, err := c.authorize(a, read); err != nil {
+		return nil, err
+	}
+	if len(read.controls) > 0 {
+		return nil, fault.New(fault.Denied, "reading %s requires approval, so a write cannot depend on it; use 'conclave write', which sends no condition", read.Path)
+	}
+	target := write.target
+	target.Route = target.Mount.Reader(target.Route)
+	in, err := read.decode(target.Route)
 	if err != nil {
 		return nil, err
 	}
-	return reader.Handle(ctx, &call, in)
+	call.Route, call.Warnings, call.Facts, call.Uses = target.Route, nil, nil, nil
+	return c.handle(ctx, a, target, &call, in)
 }
 
 // changedFields returns the stored fields that are expected with another value. A null stands for a
 // field that is missing.
 func changedFields(expected, stored []byte) (names []string, err error) {
 	var want, have map[string]any
-	if cmp.Or(decodeExactly(expected, &want), decodeExactly(stored, &have)) != nil {
+	if cmp.Or(json.Unmarshal(expected, &want), json.Unmarshal(stored, &have)) != nil {
 		return nil, fault.New(fault.Invalid, "the expected values must be a JSON object")
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
@@ -138,10 +138,4 @@ func changedFields(expected, stored []byte) (names []string, err error) {
 		}
 	}
 	return names, nil
-}
-
-func decodeExactly(text []byte, into any) error {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	return d.Decode(into)
 }

@@ -87,7 +87,7 @@ func (w *world) prepareForms() (mounts []string, examples map[string]formExample
 		w.addPerson(name, allow("unused", "read"))
 	}
 	w.write("sys/teams/web", fields{"admins": "first"})
-	w.write("sys/teams/web/add", fields{"member": "second", "role": "viewer"})
+	w.write("sys/teams/web/add", fields{"member": "second", "role": "viewer", "environments": "dev"})
 	w.write("identity/group", fields{"name": "viewers"})
 	w.write("sys/teams/web/dev/groups/viewers", fields{"role": "viewer"})
 

@@ -63,7 +63,8 @@ func TestConditionsRevealNothing(t *testing.T) {
 	}{
 		{blind, &conclavev1.CallRequest{Path: group, Expected: []byte(`{"metadata": {"a": "1"}}`)}, client.ErrDenied},
 		{blind, &conclavev1.CallRequest{Path: group, Expected: []byte(`{"metadata": {"a": "2"}}`)}, client.ErrDenied},
-		{blind, &conclavev1.CallRequest{Path: group, MustBeNew: true}, client.ErrAlreadyExists},
+		{blind, &conclavev1.CallRequest{Path: group, MustBeNew: true}, client.ErrDenied},
+		{w.operator, &conclavev1.CallRequest{Path: group, MustBeNew: true}, client.ErrAlreadyExists},
 		{w.operator, &conclavev1.CallRequest{Path: group, Expected: []byte(`[`)}, client.ErrInvalid},
 		{w.operator, &conclavev1.CallRequest{Path: group + "2", Expected: []byte(`{}`)}, client.ErrCheckAndSet},
 		{w.withToken(w.RootToken), &conclavev1.CallRequest{Path: "cubbyhole/x", Expected: []byte(`{"a": "1"}`)}, client.ErrInvalid},
