@@ -58,6 +58,19 @@ func (s *service) refer(target string) {
 	s.must(err)
 }
 
+// unchecked changes a target while the variables are deleted. The server rejects a change that
+// breaks a reference, but a version can still expire, and a restore can lose one.
+func (s *service) unchecked(change func()) {
+	kv, config := s.operator.KV("secret"), strings.TrimPrefix(s.path, "secret/")
+	s.must(kv.Delete(s.Context(), config))
+	change()
+	s.must(kv.Undelete(s.Context(), config))
+}
+
+func (s *service) deleteTarget(path string) {
+	s.unchecked(func() { s.must(s.operator.KV("secret").Delete(s.Context(), path)) })
+}
+
 func (s *service) shell(o Options, script string) error {
 	if o.Mappings == nil {
 		o.Paths = []string{s.path}
@@ -114,9 +127,9 @@ func (s *service) starts() {
 	s.refer(s.other)
 	s.must(s.shell(local, `test "$URL $NEW" = "b1@local n"`))
 	s.must(s.shell(Options{Mappings: []Mapping{{"A", s.path, "URL"}, {"B", s.path, ""}, {"C", "secret/" + s.other, "key"}}}, `test "$A $B $C" = 'b1@h {"HOST":"h","URL":"b1@h"} b1'`))
-	put(s.T, s.operator, s.other, "renamed", "b2")
+	s.unchecked(func() { put(s.T, s.operator, s.other, "renamed", "b2") })
 	fails("URL refers to secret/" + s.other + "#key: the secret has no such field")
-	s.must(s.operator.KV("secret").Delete(s.Context(), s.other))
+	s.deleteTarget(s.other)
 	fails("URL refers to secret/" + s.other + ": version 2 is deleted")
 	s.app = s.clientWith(s.T, "no-grant", `path "secret/data/start/orders/*" { capabilities = ["read"] }`)
 	fails("URL refers to secret/" + s.other + ": permission denied")
@@ -154,7 +167,7 @@ func (s *service) files() {
 	put(s.T, s.operator, s.db, "key", "a2")
 	a.await("t", "a2@h", "all/URL", "a2@h", "one", "a2@h")
 	s.awaitConfirmed(s.T, s.db, 2)
-	s.write(s.T, "secret/delete/"+s.db, map[string][]int{"versions": {2}})
+	s.deleteTarget(s.db)
 	a.awaitState(true, "URL refers to")
 	s.refer(s.other) // which also removes the grant of the first target
 	a.await("t", "b1@h")
@@ -189,7 +202,7 @@ func (s *service) latest() {
 	s.await(url, "a2@h")
 	s.refer(s.other)
 	s.await(url, "b1@h")
-	s.must(s.operator.KV("secret").Delete(s.Context(), s.other))
+	s.deleteTarget(s.other)
 	s.await(url, "URL refers to")
 	put(s.T, s.operator, s.other, "key", "b2")
 	s.await(url, "b2@h")

@@ -46,13 +46,14 @@ func (c *call) noteControls(op *Op, own, decided policy.Question) {
 func (c *call) approve(ctx context.Context, a *attempt, op *Op, call *engine.Call, d approval.Decision) (out proto.Message, proceed bool, err error) {
 	r := c.request
 	need, err := c.core.approvals.Needs(a.tx, c.identity, op.target, d, op.controls)
+	isSingle := !r.standing && len(r.Ops) == 1 && !op.ofTarget
 	switch {
 	case err != nil:
 		return nil, false, err
-	case r.held.id != "":
+	case r.held.id != "" && !op.ofTarget:
 	case need == nil:
 		return nil, true, nil
-	case r.Approval.Mode == approval.Reject || r.standing || len(r.Ops) > 1:
+	case r.Approval.Mode == approval.Reject || !isSingle:
 		return nil, false, need.Rejection(op.Verb, op.Path)
 	}
 	if !a.canCommit {

@@ -48,6 +48,9 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 			continue
 		}
 		out, err := c.operate(ctx, a, &c.request.Ops[i])
+		if err == nil && c.request.overVaultAPI() {
+			err = c.resolveReferences(ctx, a, &c.request.Ops[i], out)
+		}
 		left -= proto.Size(out)
 		a.results[i] = Result{Output: out, Err: err, Warnings: c.request.Ops[i].warnings}
 		if a.outcome != outcomeDone {
@@ -58,8 +61,10 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 		}
 	}
 	if a.tx.Changed() && len(a.results) > 0 {
+		if err := c.checkOutcome(a); err != nil {
+			return err
+		}
 		readers.ForgetPurged(a.tx)
-		a.results[0].Warnings = append(a.results[0].Warnings, c.core.variables.Broken(a.tx, a.now, a, c.request.Remote)...)
 		teams.FenceClaims(a.tx)
 		if err := c.announceVariables(a); err != nil {
 			return err
@@ -69,6 +74,21 @@ func (c *call) operateAll(ctx context.Context, a *attempt) error {
 		return c.wrap(a)
 	}
 	return nil
+}
+
+// checkOutcome rejects changes after which a service would not start, or would get a revoked value.
+// Exempt work, such as a step of a rotation, records what has already happened elsewhere.
+func (c *call) checkOutcome(a *attempt) error {
+	if _, isExempt := a.tx.Allowed(); isExempt {
+		return nil
+	}
+	if err := c.core.variables.CheckNeeded(a.tx, a.now, a, c.request.Remote); err != nil {
+		return err
+	}
+	if c.request.instead != nil { // an operator can have restored the value's issuer too
+		return nil
+	}
+	return c.core.inventory.CheckRevived(a.tx, a.now)
 }
 
 // announceVariables names the caller as the author, or as the reviewer of a proposal.
@@ -220,6 +240,12 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 		return nil, err
 	}
 	out, err := t.Route.Handle(ctx, call, input)
+	if err != nil && fault.Is(err, fault.Invalid) { // KV rejects a field with the name of a reference
+		if literals := c.withoutResolved(a, t, input); literals != nil {
+			call.Warnings = nil
+			out, err = t.Route.Handle(ctx, call, literals)
+		}
+	}
 	token.Typed(call.Login, t.Mount.Config)
 	awssession.ConfineLogin(c.request.Edge, call.Login)
 	switch {

@@ -104,6 +104,8 @@ type Op struct {
 	// access is the effect on access, and implied are the requests that the route carries out.
 	access  impact.Access
 	implied []implied
+	// ofTarget marks the read of a reference's target, which no approval covers.
+	ofTarget bool
 	// about is what audit records say of the operation, also if it is denied.
 	about trail.Operation
 	// Mount is set by Do: the type of the mount that has taken the call, "" if none has.

@@ -181,6 +181,9 @@ func TestEveryConsumerKnowsEveryMark(t *testing.T) {
 
 					s.store(unguessable("third"))
 					s.secret = "secret/web/shop/prod/moved"
+					if secret != shopConfig {
+						s.Write(shop+"prod", `{"unset": "KEY"}`)
+					}
 					s.Must(engine.Write, "sys/move", &conclavev1.MoveSecretRequest{From: secret, To: s.secret, AllVersions: true, Copy: secret == shopConfig})
 					s.set("prod", "KEY", "${"+s.secret+"#"+field+"}")
 					s.deliverFirst()

@@ -62,16 +62,37 @@ func TestAnIdlePasswordOutlastsOverlap(t *testing.T) {
 
 func TestAWrittenBackPasswordKeepsItsProofUntilACheck(t *testing.T) {
 	t.Parallel()
-	withSchedule(t, "kv rollback", func(s *scheduled) {
+	withSchedule(t, "kv restore", func(s *scheduled) {
 		m := newModel(s, "database", "first-password")
+		saved := m.Snapshot()
 		m.settle()
-		m.Write("secret/data/"+modelSecret, `{"data": {"value": "first-password"}}`)
+		m.MustRestore(&snapshot.Request{Secret: "secret/" + modelSecret}, saved)
 		m.expect(m.listed(), "status:rotation-failed", "version 1, which its issuer has rejected")
 		m.issuer.accepted[""] = "first-password" // an administrator resets it
 		for m.work(true, true) {
 		}
 		m.expect(m.listed(), "!has rejected")
 	})
+}
+
+// An undelete and a rollback made a password current that a worker had seen rejected.
+func TestARevokedPasswordDoesNotComeBack(t *testing.T) {
+	t.Parallel()
+	for _, rotator := range []string{"database", "database/overlap", "vendor"} {
+		withSchedule(t, rotator, func(s *scheduled) {
+			const data, revoked = "secret/data/" + modelSecret, "version 1 of secret/" + modelSecret + " is revoked"
+			m := newModel(s, rotator, "first-password")
+			m.settle()
+			m.Rejects(engine.Write, "secret/undelete/"+modelSecret, `{"versions": [1]}`, revoked)
+			m.Rejects(engine.Patch, data, `{"data": {"value": "first-password"}}`, revoked)
+			m.Op(engine.Delete, modelSchedule, "")
+			m.Rejects(engine.Patch, data, `{"data": {"value": "first-password"}}`, revoked)
+
+			working := m.stored("current").Value
+			m.Op(engine.Patch, data, `{"data": {"value": "a-typo"}}`)
+			m.Op(engine.Patch, data, fmt.Sprintf(`{"data": {"value": %q}}`, working))
+		})
+	}
 }
 
 func TestRotationsSurviveMetadataWrites(t *testing.T) {

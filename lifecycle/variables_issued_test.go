@@ -82,13 +82,12 @@ func TestRolesAreCheckedAndGrantedWithoutIssuing(t *testing.T) {
 	s.Op(engine.Delete, "sys/apps/web/orders/dev", "")
 	s.Write("sys/services/web/orders", `{}`)
 	s.expect(policy(), `"`+shopRole, "revoke/"+shopRole+"/*", tokenRole)
-	for _, role := range []string{"database/roles/web.dev.shop", "pki/roles/web.dev.tls", "identity/oidc/role/web.dev.cloud"} {
-		results, _, err := s.Core.Do(s.Context(), s.Request(engine.Delete, role, new(conclavev1.CallRequest)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.expect(results[0].Warnings, "web/orders (dev) can no longer start")
+	for _, path := range []string{"database/roles/web.dev.shop", "pki/roles/web.dev.tls", "identity/oidc/role/web.dev.cloud", "sys/mounts/database"} {
+		s.Rejects(engine.Delete, path, "", "web/orders (dev) would no longer start")
 	}
+	s.Op(engine.Delete, config, "")
+	s.Op(engine.Delete, "database/roles/web.dev.shop", "")
+	s.Must(engine.Write, "secret/undelete/web/orders/dev/config", new(conclavev1.VersionsRequest))
 	s.expect(s.Op(engine.Read, dev, ""), "status:broken", "the role does not exist")
 }
 

@@ -79,7 +79,7 @@ func TestInspectExplainsLeakedProgramsAndBrokenTargets(t *testing.T) {
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "stale still runs with a leaked value")
 	s.expect(s.Op(engine.Read, dev+"/variables/PORT", ""), "!leaked value")
 	s.Write(dev, setURL)
-	s.Op(engine.Delete, target, "")
+	s.breakTarget()
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", ""), "is broken", "!cannot read its value")
 }
 

@@ -61,7 +61,9 @@ func TestPreviewsRejectBadInput(t *testing.T) {
 	s.Rejects(engine.Write, previews+"/old", overridePort, "ordinary secret")
 	s.Rejects(engine.Delete, previews+"/old", "", "has no preview")
 	s.Write(dev, refer, "old")
+	s.Op(engine.Delete, config, "") // or the target could not be purged
 	s.Op(engine.Delete, "secret/metadata/web/orders/dev/previews/old", "")
+	s.Must(engine.Write, "secret/undelete/web/orders/dev/config", new(conclavev1.VersionsRequest))
 	s.Rejects(engine.Write, previews+"/old", overridePort, "refers to")
 }
 

@@ -105,7 +105,8 @@ func TestWhatTheCallerCannotReadIsNotChecked(t *testing.T) {
 		path "secret/metadata/*" { capabilities = ["read"] }
 		path "sys/apps/*" { capabilities = ["read", "update"] }`))}
 	s.expect(own.Op(engine.Read, "sys/readers/"+target, ""), "web/orders", "hidden_dependents:1", "!web/shared")
-	s.Op(engine.Delete, target, "")
+	s.Write("sys/variables/web/shared/dev", `{"unset": "URL"}`)
+	s.breakTarget()
 	s.expect(s.statuses(dev), "<URL credential broken>")
 	s.expect(own.statuses(dev), "<URL credential not-checked>")
 	s.expect(own.Write("sys/apps/web/orders/dev/check", ""), "not checked: URL", "!deleted")

@@ -183,7 +183,9 @@ func TestVariableEditsLoseNothing(t *testing.T) {
 	v.get(devEditor).review("file", "C=frozen\nD=", "incomplete", skipOption).shows("Skipped C", "Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
 	v.get(devEditor).save("file.0", "on", "Delete D", "on").shows("changed A; removed D").save("Name of A", "A_FILE")
 	v.get(orders).follow("Download").submit("Download orders.dev.env").shows("# A_FILE is a file", "second")
+	w.callAs(w.operator, "delete", "sys/apps/web/orders/dev", nil) // or the target could not be deleted
 	w.callAs(w.operator, "delete", "secret/data/web/shared/dev/x", nil)
+	w.write("sys/services/web/orders", fields{})
 	v.get(orders).submit("Reveal A_FILE in dev").shows("second").follow("Download").submit("Download orders.dev.env").shows("C refers to secret/web/shared/dev/x")
 }
 

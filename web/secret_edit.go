@@ -338,9 +338,6 @@ func (r *request) saveEntries(s *secret, seen uint32, form *view.Form) error {
 	if err != nil {
 		return err
 	}
-	if err := r.confirmLoss(form, s, func(field string) bool { value, has := changed[field]; return has && value == nil }); err != nil {
-		return err
-	}
 	return r.save(s, seen, changed, nil)
 }
 

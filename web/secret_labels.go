@@ -9,7 +9,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -86,11 +85,6 @@ func labelsPage(r *request, s *secret) (*view.Page, error) {
 		labels := r.changedLabels()
 		if labels == nil {
 			return fault.New(fault.Invalid, "nothing was saved, because no label has changed")
-		}
-		if reference.LeavesScope(s.name, labels.Owner, labels.Environment) {
-			if err := r.confirmLoss(form, s, nil); err != nil {
-				return err
-			}
 		}
 		_, err := r.kv().WriteMetadata(r.ctx, &conclavev1.WriteMetadataRequest{Mount: s.mount, Path: s.name, Metadata: labels})
 		return r.finish(err, s.link("show"), "Saved the labels of %s.", s.path())

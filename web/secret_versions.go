@@ -8,9 +8,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -142,10 +140,6 @@ func rollbackPage(r *request, s *secret) (*view.Page, error) {
 		if err != nil {
 			return err
 		}
-		kept := dotenv.Fields(old.Value.GetObject())
-		if err := r.confirmLoss(form, s, func(field string) bool { _, has := kept[field]; return !has }); err != nil {
-			return err
-		}
 		out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: old.Value, CheckAndSet: &seen})
 		return r.saved(s, out, err)
 	})
@@ -165,11 +159,7 @@ func deletePage(r *request, s *secret) (*view.Page, error) {
 		return r.finish(err, s.link("show"), "Deleted the latest version of %s.", s.path())
 	})
 	effect := view.Paragraph{view.Text("Reads of this secret will fail until you undelete the version or write a new one.")}
-	page := s.actionPage("Delete the latest version")
-	if text := reference.WouldBreak(r.dependentsOf(s), nil); text != "" {
-		page.Add(view.Notice{Tone: view.Warn, Text: text})
-	}
-	return page.Add(r.readersCard("Affected readers", s), view.NewCard("", effect, form)), nil
+	return s.actionPage("Delete the latest version").Add(r.readersCard("Affected readers", s), view.NewCard("", effect, form)), nil
 }
 
 func (s *secret) actionPage(title string) *view.Page {

@@ -51,7 +51,7 @@ func editorPage(r *request, e environment) (*view.Page, error) {
 	denial := r.saveDenial(e)
 	help := view.Notes{
 		"Enter moves to the next value, and Shift-Enter adds a line. Ctrl-Enter reviews, and then saves one version. Revealing is an audited read.",
-		"A reference contains ${VARIABLE} or ${" + shared + "NAME#FIELD}; add |url inside the braces for a URL. Vault clients, the AWS API and kv get do not receive references.",
+		"A reference contains ${VARIABLE} or ${" + shared + "NAME#FIELD}; add |url inside the braces for a URL.",
 	}
 	if denial != "" {
 		help = view.Notes{"Revealing is an audited read."}

@@ -6,6 +6,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/dotenv"
 )
 
 // CheckReferenceTo refers to static credentials named web.prod.NAME, and makes the requests of
@@ -21,6 +22,11 @@ func (s *Stage) CheckReferenceTo(path, field string) {
 	app.Succeeds(engine.Read, "sys/internal/ui/mounts/"+path, nil)
 	if value, _ := app.Succeeds(engine.Read, path, nil)[field].(string); value == "" {
 		s.Errorf("%s has no %s", path, field)
+	}
+	overHTTP := app.Request(engine.Read, "secret/data/web/orders/prod/config", new(conclavev1.GetRequest))
+	overHTTP.Edge = "http"
+	if out, err := s.Do(overHTTP); err != nil || dotenv.Fields(out.(*conclavev1.GetResponse).Value.GetObject())["KEY"] == "" {
+		s.Errorf("a Vault client does not get %s: %v", path, err)
 	}
 	app.checkPushed(path)
 	app.Succeeds(engine.Write, "sys/readers/"+path, nil)

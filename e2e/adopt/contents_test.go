@@ -41,12 +41,16 @@ func missKeys(t *testing.T, c *company.Company, app string) {
 	lacks(t, s.adopt(3, "status"), "mail-token is exposed")
 
 	secret := "secret/" + app + "/prod/mail-token"
-	for _, args := range [][]string{{"kv", "move", secret, secret + "2"}, {"kv", "delete", "secret/" + app + "/prod/spice"}, {"kv", "metadata", "purge", "secret/" + app + "/prod/grain"}} {
-		p := s.admin.Start(append(args, "--yes")...)
-		p.Await("the adopted servers of " + app + " (prod)")
+	removals := [][]string{{"kv", "move", secret, secret + "2"}, {"kv", "delete", "secret/" + app + "/prod/spice"}, {"kv", "metadata", "purge", "secret/" + app + "/prod/grain"}}
+	for _, args := range removals {
+		if _, err := s.admin.Try(append(args, "--yes")...); err == nil || !strings.Contains(err.Error(), "the adopted servers of "+app+" (prod)") {
+			t.Errorf("%v: got %v, want a rejection", args, err)
+		}
 	}
-	s.edit(2, "true", "", "is deleted; remove its placeholder")
 	s.edit(0, `sed -i '/^MAIL_TOKEN\|^SPICE\|^GRAIN/d' "$1"`, "")
+	for _, args := range removals {
+		s.admin.Run(append(args, "--yes")...)
+	}
 	lacks(t, s.sh("cat run/loaded"), pepper, salt, apiKey("added"))
 }
 

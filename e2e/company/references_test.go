@@ -55,7 +55,7 @@ func TestRotationReachesServicesThatReferToIt(t *testing.T) {
 	contains(t, c.Alice.Run("env", "inspect", "DATABASE_URL", "--app", "payments/billing", "--env", "prod"), target+"#password", "credential")
 	contains(t, c.Alice.Run("env", "leaked", "DATABASE_URL", "--app", "payments/billing", "--env", "prod", "--yes"),
 		"new one:\n  conclave rotation now "+role+" --compromised", "payments/deploy (prod)")
-	contains(t, c.Alice.Shell("conclave delete "+role+" --yes 2>&1"), "can no longer start")
-	_, err := c.Server.Try("run", "--path", company.Prod+"/config", "--", "true")
-	fails(err, "DATABASE_URL refers to "+target)
+	_, err := c.Alice.Try("delete", role, "--yes")
+	fails(err, "DATABASE_URL in payments/billing (prod)")
+	c.Server.Run("run", "--path", company.Prod+"/config", "--", "true")
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/e2e/harness/company"
 )
 
-// The check used to look only at literal names, and nothing warned of a deleted target.
+// The check used to look only at literal names, and a script could delete a target.
 func TestAppCheckFailsExactlyWhenRunFails(t *testing.T) {
 	t.Parallel()
 	const target, app, service = "secret/web/shared/prod/stripe", " web/orders --env prod", " --app web/orders --env prod"
@@ -37,13 +37,17 @@ func TestAppCheckFailsExactlyWhenRunFails(t *testing.T) {
 	agree("the setup", true)
 	breaks := func(change, repair string) {
 		t.Helper()
-		for _, line := range []string{change, repair} {
-			out := do(admin, strings.ReplaceAll(line, "TARGET", target))
-			if strings.Contains(out, "web/orders (prod) can no longer start") != (line == change) {
-				t.Errorf("%s printed:\n%s", line, out)
-			}
-			agree(line, line == repair)
+		change = strings.ReplaceAll(change, "TARGET", target)
+		if _, err := admin.Try(strings.Fields(change)...); err == nil || !strings.Contains(err.Error(), "KEY in web/orders (prod)") {
+			t.Errorf("%s: got %v, want a rejection that names the reference", change, err)
 		}
+		agree("the rejection of "+change, true)
+		do(admin, "kv delete secret/web/orders/prod/config") // now nothing needs the target
+		do(admin, change)
+		do(admin, "kv undelete secret/web/orders/prod/config")
+		agree(change, false)
+		do(admin, strings.ReplaceAll(repair, "TARGET", target))
+		agree(repair, true)
 	}
 	// This comes first, because the directory of a team rejects other labels.
 	breaks("kv metadata put TARGET --owner shop", "kv metadata put TARGET --owner web")

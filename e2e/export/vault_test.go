@@ -255,7 +255,9 @@ func databases(a api) func(api) {
 		{"name": "STATIC", "reference": true, "value": "${database/static-creds/web.prod.orders#password}"},
 		{"name": "ISSUED", "reference": true, "value": "${database/creds/web.prod.app#password}"},
 	}})
+	a.Must(a, "delete", "secret/data/web/orders/prod/config", nil) // or the target could not be deleted
 	a.Must(a, "delete", "secret/data/web/shared/prod/gone", nil)
+	a.write("secret/undelete/web/orders/prod/config", fields{"versions": []int{1}})
 	static := a.read("database/static-creds/web.prod.orders")["password"].(string)
 	return func(v api) {
 		v.same("variables", fields{"PORT": "25", "MAIL": "mx:25", "STATIC": static}, v.value("secret/data/web/orders/prod/config"))

@@ -94,7 +94,9 @@ func TestOneSelectorAndPlurals(t *testing.T) {
 	do(lead, "kv put secret/web/orders/dev/key --class api-key value=example")
 	do(lead, "env set --yes --ref KEY=${secret/web/orders/dev/key#value} DB_URL=${DB_HOST}:${PORT}")
 	do(lead, "env set --yes --file LICENSE=text")
-	do(lead, "kv delete --yes secret/web/orders/dev/key")
+	do(lead, "kv delete secret/web/orders/dev/config") // or the target could not be deleted
+	do(lead, "kv delete secret/web/orders/dev/key")
+	do(lead, "kv undelete secret/web/orders/dev/config")
 	expect(t, do(lead, "run --only DB_*L,DB_NAME --on-change ignore -- env"), "DB_URL=piped:2", "DB_NAME=shop", "!DB_HOST", "!(?m)^(KEY|PORT|LICENSE)=")
 	expect(t, outputOf(lead, "run --only TYPO -- env"), `no variable matches "TYPO"`)
 

@@ -83,7 +83,10 @@ func TestNoClientStartsWithoutItsSet(t *testing.T) {
 	expect(t, do(c.Lead, "env check --service web/orders --require .env.example"+prod), "NODE_OPTIONS is not checked", "has all 1 names")
 
 	expect(t, outputOf(c.Lead, "app delete web/common --yes"+prod), "web/orders")
-	expect(t, outputOf(c.Lead, "kv delete secret/web/common/prod/config --yes"), "<nil>")
+	expect(t, outputOf(c.Lead, "kv delete secret/web/common/prod/config --yes"), "env include --remove web/common", "exit status")
+	do(c.Lead, "kv delete secret/web/orders/prod/config")
+	do(c.Lead, "kv delete secret/web/common/prod/config")
+	do(c.Lead, "kv undelete secret/web/orders/prod/config")
 	expect(t, outputOf(server, runOrders+"echo started"), "web/common", "exit status 2", "!^started")
 	expect(t, do(c.Lead, "env list"+orders), "web/common .*broken")
 	do(c.Lead, "env include --remove web/common --yes"+orders)

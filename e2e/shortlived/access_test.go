@@ -172,7 +172,9 @@ func TestRemovalsAndOrdersCloseSessions(t *testing.T) {
 	expect(dev, false)
 	expect(prod, true)
 
+	w.Alice.Run("kv", "delete", "secret/web/orders/prod/config")          // or the role could not be deleted
 	w.Alice.Run("delete", "identity/oidc/role/web.prod.storage", "--yes") // its sessions remain
+	w.Alice.Run("kv", "undelete", "secret/web/orders/prod/config")
 	w.Alice.Run("breakglass", "order", "certificate=app.web.orders.prod", "--do", "revoke", "--incident", "INC-1", "--reason", "a stolen server", "--yes")
 	w.Bob.Run("approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
 	var order struct {

@@ -85,7 +85,7 @@ func (y *year) set(app *secret, name string, v value, origins ...variable) bool 
 }
 
 // put replaces the literals of a secret through the Vault API.
-func (y *year) put(s *secret, after fields) (response string) {
+func (y *year) put(s *secret, after fields) {
 	data := map[string]any{}
 	for name, v := range after {
 		if !v.isReference() {
@@ -94,7 +94,7 @@ func (y *year) put(s *secret, after fields) (response string) {
 	}
 	y.Logf("  put %s v%d: %v", s.path, len(s.versions)+1, data)
 	s.write(y.who, y.now(), after)
-	return y.http(y.who, http.MethodPost, s.path, data)
+	y.http(y.who, http.MethodPost, s.path, data)
 }
 
 func (y *year) join() {

@@ -108,8 +108,7 @@ func (y *year) changeSharing(set, service string) {
 		owner.Write("secret/undelete/shop/"+set+"/prod/config", `{"versions": [%v]}`, version)
 		m.deleted[set] = false
 	case action == 0:
-		owner.Op(engine.Delete, "secret/data/shop/"+set+"/prod/config", "")
-		m.deleted[set] = true
+		y.deleteSet(set)
 	case action == 1:
 		y.replaceToken(service)
 	case action == 2:
@@ -131,6 +130,23 @@ func (y *year) changeSharing(set, service string) {
 	if !m.deleted[set] {
 		y.writeUnderReview(set)
 	}
+}
+
+// deleteSet first deletes the variables of the services that include the set, because it must be
+// rejected otherwise.
+func (y *year) deleteSet(set string) {
+	kv := y.sdk("owner").KV("secret")
+	config := func(service string) string { return "shop/" + service + "/prod/config" }
+	needing := slices.DeleteFunc(slices.Clone(includers), func(service string) bool { return !slices.Contains(y.sharing.includes[service], set) })
+	for _, service := range needing {
+		y.expect(kv.Delete(y.Context(), config(set)) != nil, "the set %s is deleted although %s includes it", set, service)
+		y.ok(kv.Delete(y.Context(), config(service)))
+	}
+	y.ok(kv.Delete(y.Context(), config(set)))
+	for _, service := range needing {
+		y.ok(kv.Undelete(y.Context(), config(service)))
+	}
+	y.sharing.deleted[set] = true
 }
 
 func (y *year) compareSharing(service string) {

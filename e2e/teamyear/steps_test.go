@@ -3,7 +3,7 @@
 package teamyear
 
 import (
-	"context"
+	"errors"
 	"net/http"
 	"path"
 	"slices"
@@ -70,17 +70,15 @@ func (y *year) unset() bool {
 
 func (y *year) editOverHTTP() bool {
 	app, name := pick(y, y.apps), pick(y, names)
-	if app.current()[name].isReference() {
+	if app.current()[name].isReference() || !y.starts(app, app.current()) {
 		return false
 	}
 	y.http(y.who, http.MethodGet, app.path, nil)
-	y.put(app, app.current().with(name, y.literal()))
-	// A Vault client gets no references, so it learns only the literals.
-	for _, v := range app.versions[len(app.versions)-2] {
-		if !v.isReference() {
-			app.contacts[contact{y.who, v.credential}] = y.now()
-		}
+	app.read(y.who, y.now())
+	for _, v := range y.variables(app) {
+		v.source.read(y.who, y.now())
 	}
+	y.put(app, app.current().with(name, y.literal()))
 	return true
 }
 
@@ -169,21 +167,37 @@ func (y *year) writeTarget() bool {
 	return true
 }
 
-// breaking expects a warning for each app with a reference that a write breaks.
-func (y *year) breaking(write func(context.Context) (response string)) {
-	var warnings []string
-	before := y.variables(y.apps...)
-	response := write(client.WithWarnings(y.Context(), func(w string) { warnings = append(warnings, w) }))
-	warnings = append(warnings, response)
-	for i, v := range y.variables(y.apps...) {
-		y.expect(!v.broken || before[i].broken || mentions(warnings, path.Dir(v.app.app())), "%v broke without a warning: %q", v, warnings)
+// breaking makes a write that removes a field of a target, or all for "". It must be rejected while
+// a working reference needs the field, so it is repeated while those variables are deleted.
+func (y *year) breaking(s *secret, field string, write func() error) {
+	kv, needing := y.sdk(lead).KV("secret"), map[string]bool{}
+	for _, v := range y.dependents(s) {
+		if !v.broken && (field == "" || v.field == field) {
+			needing[v.app.path] = true
+		}
+	}
+	if len(needing) > 0 {
+		err := write()
+		y.expect(errors.Is(err, client.ErrPrecondition), "%v need %s, and its removal returns %v", keys(needing), s.path, err)
+	}
+	for _, config := range keys(needing) {
+		y.ok(kv.Delete(y.Context(), config))
+	}
+	y.ok(write())
+	for _, config := range keys(needing) {
+		y.ok(kv.Undelete(y.Context(), config))
 	}
 }
 
 func (y *year) removeField() bool {
 	s, found := pickIf(y, y.shared, func(s *secret) bool { return len(s.current()) > 1 })
 	if found {
-		y.breaking(func(context.Context) string { return y.put(s, s.current().with("second", value{})) })
+		y.Logf("  remove a field of %s", s.path)
+		y.breaking(s, "second", func() error {
+			_, err := y.sdk(y.who).KV("secret").Patch(y.Context(), s.path, map[string]any{"second": nil})
+			return err
+		})
+		s.write(y.who, y.now(), s.current().with("second", value{}))
 	}
 	return found
 }
@@ -192,11 +206,8 @@ func (y *year) deleteTarget() bool {
 	s, found := pickIf(y, y.shared, exists)
 	if found {
 		y.Logf("  delete %s", s.path)
-		y.breaking(func(ctx context.Context) string {
-			y.ok(y.sdk(y.who).KV("secret").Delete(ctx, s.path))
-			s.deleted = true
-			return ""
-		})
+		y.breaking(s, "", func() error { return y.sdk(y.who).KV("secret").Delete(y.Context(), s.path) })
+		s.deleted = true
 	}
 	return found
 }
@@ -221,14 +232,13 @@ func (y *year) moveTarget() bool {
 		return false
 	}
 	y.Logf("  move %s to %s", from.path, to.path)
-	y.breaking(func(ctx context.Context) string {
-		out, err := y.sdk(lead).MoveSecret(ctx, "", &conclavev1.MoveSecretRequest{From: "secret/" + from.path, To: "secret/" + to.path})
-		y.ok(err)
-		y.ok(y.sdk(lead).KV("secret").Purge(y.Context(), from.path))
-		from.path, to.path = to.path, from.path
-		from.move(y.now())
-		return strings.Join(out.Notes, "\n")
+	y.breaking(from, "", func() error {
+		_, err := y.sdk(lead).MoveSecret(y.Context(), "", &conclavev1.MoveSecretRequest{From: "secret/" + from.path, To: "secret/" + to.path})
+		return err
 	})
+	y.ok(y.sdk(lead).KV("secret").Purge(y.Context(), from.path))
+	from.path, to.path = to.path, from.path
+	from.move(y.now())
 	return true
 }
 

@@ -32,16 +32,20 @@ func load(call *engine.Call, s *secret) (*engine.Index, error) {
 
 func get(_ context.Context, call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetResponse, error) {
 	out, err := valueOf(call, in)
-	if sets := reference.Inclusions(out.GetReferences()); sets != nil && call.ForeignAPI {
-		return nil, fault.New(fault.Precondition, "these variables include the shared set %s, which this API cannot deliver; use 'conclave run', the agent or the Go SDK", namesOf(sets))
-	} else if sets != nil {
+	if len(out.GetReferences()) == 0 || err != nil {
+		return out, err
+	}
+	if call.ForeignAPI {
+		return out, checkResolvable(call, out)
+	}
+	if sets := reference.Inclusions(out.References); sets != nil {
 		call.Warn("the data lacks the variables of these shared sets: %s; 'conclave run' and 'conclave env' add them", namesOf(sets))
 	}
-	references, _ := reference.Split(out.GetReferences())
+	references, _ := reference.Split(out.References)
 	if references = slices.DeleteFunc(references, reference.IsInclusion); len(references) > 0 {
 		call.Warn("the data lacks these variables, which are references: %s; 'conclave run' and 'conclave env' resolve them", namesOf(references))
 	}
-	return out, err
+	return out, nil
 }
 
 func valueOf(call *engine.Call, in *conclavev1.GetRequest) (*conclavev1.GetResponse, error) {

@@ -66,6 +66,44 @@ func namesOf(references []*conclavev1.Reference) string {
 	return strings.Join(names, ", ")
 }
 
+const useResolver = "use 'conclave run', the agent or the Go SDK"
+
+// checkResolvable rejects the read of a version that core cannot complete for a Vault client. A
+// client that writes back an inherited variable, or a reference that was removed since, would store
+// a copy.
+func checkResolvable(call *engine.Call, out *conclavev1.GetResponse) error {
+	if out.PreviewOf != nil {
+		return fault.New(fault.Precondition, "a preview inherits variables, which this API cannot deliver; %s", useResolver)
+	}
+	if sets := reference.Inclusions(out.References); sets != nil {
+		return fault.New(fault.Precondition, "these variables include the shared set %s, which this API cannot deliver; %s", namesOf(sets), useResolver)
+	}
+	var s secret
+	if index, err := load(call, &s); err != nil || index.Version == out.Version.Version {
+		return err
+	}
+	current, _, err := loadReferences(s.references)
+	remains := map[string]bool{}
+	for _, r := range current {
+		remains[r.Name] = true
+	}
+	references, _ := reference.Split(out.References)
+	if removed := slices.DeleteFunc(references, func(r *conclavev1.Reference) bool { return remains[r.Name] }); len(removed) > 0 && err == nil {
+		return fault.New(fault.Precondition, "version %d has references that were removed since: %s; to restore them, see 'conclave env rollback --help'", out.Version.Version, namesOf(removed))
+	}
+	return err
+}
+
+// literalValue returns a version for the AWS API. Its clients cache a value by the version's ID,
+// which stays the same when a target changes, so that API resolves nothing.
+func literalValue(call *engine.Call, n uint32) (*conclavev1.Value, error) {
+	out, err := valueOf(call, &conclavev1.GetRequest{Version: n})
+	if references, _ := reference.Split(out.GetReferences()); len(references) > 0 || out.GetPreviewOf() != "" {
+		return nil, fault.New(fault.Precondition, "these variables have references or inherited values, which this API cannot deliver; %s", useResolver)
+	}
+	return out.GetValue(), err
+}
+
 func putReferences(call *engine.Call, in *conclavev1.PutRequest, references []*conclavev1.Reference) (*conclavev1.PutResponse, error) {
 	b, err := proto.Marshal(&conclavev1.GetResponse{References: references})
 	if err != nil || len(b) > maxReferences {

@@ -35,7 +35,12 @@ func getStaged(_ context.Context, call *engine.Call, in *conclavev1.StagedGetReq
 		return nil, fault.New(fault.Precondition, "the version with this ID does not have this staging label")
 	}
 	out := &conclavev1.StagedSecret{Versions: []*conclavev1.StagedVersion{v}, CurrentVersion: s.index.Version, Naming: s.record.Naming}
-	if out.Value, err = s.valueOf(v); err != nil {
+	if v.Number != 0 {
+		out.Value, err = literalValue(call, v.Number)
+	} else {
+		out.Value, err = s.valueOf(v)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if n, _ := stagedVersionIn(out); n != s.index.Version { // readers are recovered from the audit log

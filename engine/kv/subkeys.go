@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // subkeys answers {"subkeys": {"user": null}, "metadata": {...}}.
@@ -22,6 +23,12 @@ func subkeys(ctx context.Context, call *engine.Call, in *conclavev1.SubkeysReque
 	var fields map[string]any
 	if json.Unmarshal(r.Value.GetObject(), &fields) != nil {
 		return nil, errDamaged
+	}
+	if call.ForeignAPI { // its read has them as fields
+		references, _ := reference.Split(r.References)
+		for _, x := range references {
+			fields[x.Name] = nil
+		}
 	}
 	strip(fields, in.Depth)
 	keys, err := json.Marshal(fields)

@@ -328,6 +328,13 @@ func TestProgressOfADaemonSet(t *testing.T) {
 	}
 }
 
+// removeApp keeps the variables, and lets a test break their references.
+func (s *site) removeApp(app string) {
+	if _, err := s.operator.Call(s.Context(), "delete", "sys/apps/"+app, nil); err != nil {
+		s.Fatal(err)
+	}
+}
+
 func (s *site) references() {
 	const target, variables = "web/shared/prod/db", "sys/variables/web/orders/prod"
 	s.write("sys/services/web/orders", object{})
@@ -344,7 +351,9 @@ func (s *site) references() {
 	s.awaitConfirmed(target, 1)
 	s.finish(2)
 	s.awaitConfirmed(target, 2)
+	s.removeApp("web/orders/prod")
 	s.write("secret/delete/"+target, object{"versions": []int{2}})
+	s.write("sys/services/web/orders", object{})
 	s.awaitCondition(resourcePath, "Ready=False", "URL refers to secret/"+target)
 	s.write(variables, object{"set": []object{{"name": "URL", "value": "literal"}}})
 	s.awaitData(map[string]string{"URL": "literal"})

@@ -95,6 +95,7 @@ func (s *scenario) denial() {
 // outlast checks that a problem with the target a is reported, and holds back only that target.
 func (s *scenario) outlast(problem string, cause, repair func()) {
 	s.startService()
+	s.removeApp(s.name + "/orders/prod")
 	cause()
 	testwait.Eventually(s, func() error {
 		if got := s.program.problems(); !strings.Contains(got, "A refers to") || !strings.Contains(got, problem) {

@@ -23,7 +23,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
-	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
 )
 
 // Store moves secrets.
@@ -88,7 +87,7 @@ func (s *Store) checkSource(ctx context.Context, call *engine.Call, in *conclave
 		err = call.Permit(p.deletion())
 	}
 	if err == nil && !in.Copy && p.to.Mount != nil {
-		_, err = rotation.Move(v.Begin(false), call.Now, source, p.to.Mount.Prefix+p.to.Name)
+		_, err = p.leave(ctx, v.Begin(false), source)
 	}
 	return new(conclavev1.Nothing), err
 }
@@ -104,7 +103,7 @@ func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.Move
 	}
 	out := new(conclavev1.MoveSecretResponse)
 	if !in.Copy {
-		if out.LeftBehind, err = rotation.Move(tx, call.Now, source, p.to.Mount.Prefix+p.to.Name); err != nil {
+		if out.LeftBehind, err = p.leave(ctx, tx, source); err != nil {
 			return nil, err
 		}
 	}
@@ -141,7 +140,7 @@ func (s *Store) move(ctx context.Context, call *engine.Call, in *conclavev1.Move
 	return out, err
 }
 
-// leftBehind names the shares, syncs and rotation policy that do not follow a secret.
+// leftBehind names the shares and the rotation policy that do not follow a secret.
 func (s *Store) leftBehind(v *state.View, now time.Time, source, moved *inventory.Item) (all []string, err error) {
 	shares, err := s.Sharing.Active(v, now)
 	if err != nil {
@@ -150,15 +149,6 @@ func (s *Store) leftBehind(v *state.View, now time.Time, source, moved *inventor
 	for _, share := range shares {
 		if share.Secret == source.Path {
 			all = append(all, fmt.Sprintf("a share by %s until %s", share.Giver, span.Date(share.Expires)))
-		}
-	}
-	syncs, err := secretsync.All(v)
-	if err != nil {
-		return nil, err
-	}
-	for _, y := range syncs {
-		if y.Selects(source) && !y.Selects(moved) {
-			all = append(all, "the sync "+y.Name)
 		}
 	}
 	before, err := rotation.PolicyOf(v, source)

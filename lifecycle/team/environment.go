@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -162,9 +163,10 @@ func appRemovals(call *engine.Call, input proto.Message) ([]engine.Subject, erro
 }
 
 // planPurge fails unless the caller can destroy all secrets, so that a purge does not stop halfway.
-// It puts variables before their targets.
+// It puts variables before their shared sets and targets.
 func (r *request) planPurge(t *team, secrets []string) ([]string, error) {
-	var configs, others []string
+	var configs, sets, others []string
+	purged := r.tx.View.Begin(false)
 	q, remote := r.Variables.For(r.call), netip.AddrPortFrom(r.call.Remote, 0).String()
 	for _, name := range secrets {
 		subjects := []mount.Subject{{View: r.tx.View, Mount: r.mounted[t.Mount], Name: name, Action: impact.Destroy}}
@@ -173,13 +175,16 @@ func (r *request) planPurge(t *team, secrets []string) ([]string, error) {
 			return nil, err
 		case len(approvals) > 0 || !q.May(policy.Delete, t.Mount+"/metadata/"+name):
 			return nil, fault.New(fault.Precondition, "nothing was removed, because destroying %s/%s requires approval or an operator; destroy that secret first", t.Mount, name)
-		case path.Base(name) == reference.Config:
-			configs = append(configs, name)
-		default:
+		case path.Base(name) != reference.Config:
 			others = append(others, name)
+		case variables.IsSet(r.tx.View, path.Dir(name)):
+			sets = append(sets, name)
+		default:
+			configs = append(configs, name)
 		}
+		purged.Delete(r.mounted[t.Mount].Prefix + name)
 	}
-	return append(configs, others...), nil
+	return slices.Concat(configs, sets, others), r.Variables.CheckDraft(r.call, purged)
 }
 
 // removeEnvironment purges nothing. The client does that with ordinary requests, because the

@@ -83,7 +83,7 @@ func (x effect) checkBroken(p *change, changed map[string]bool) error {
 		case name == "", x.before.Lacks(x.before.Entry(v.Name)) != "" && !isWritten:
 		case x.after.Entry(name) != nil && isOwn:
 			p.unfit[v.Name] = fmt.Errorf("it refers to %s, which is a reference itself", name)
-		case x.after.Entry(name) != nil: // every write of a set warns of the services that it breaks
+		case x.after.Entry(name) != nil: // core rejects every write of a set that breaks a service
 		case isOwn:
 			return invalid("%s refers to %s, which neither the service nor its sets would have; set or unset them together", v.Name, name)
 		case x.readable:

@@ -239,7 +239,7 @@ func (r *request) extract(ctx context.Context, p *schedulePlan) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.moved)) {
 		if p.before[name].reference == nil {
-			r.notes = append(r.notes, name+" becomes a reference, which Vault clients do not get.")
+			r.notes = append(r.notes, name+" becomes a reference.")
 		}
 	}
 	r.call.AuditList("variables_changed", namesIn(c.VariableChanges))

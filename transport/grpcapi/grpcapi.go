@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +28,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/admission"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/transport/limit"
 	"github.com/conclave-secrets/conclave/transport/mtls"
@@ -249,8 +247,6 @@ func one[Out proto.Message](ctx context.Context, s *Server, verb engine.Verb, pa
 	// The warnings of an MFA requirement are for clients that cannot complete it.
 	if login, ok := results[0].Output.(*conclavev1.LoginResponse); ok && login.GetMfaRequirement() == nil {
 		sendWarnings(ctx, results[0].Warnings)
-	} else if i := slices.IndexFunc(results[0].Warnings, reference.IsBroken); i >= 0 {
-		sendWarnings(ctx, results[0].Warnings[i:])
 	}
 	return out, nil
 }

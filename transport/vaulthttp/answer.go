@@ -3,12 +3,10 @@ package vaulthttp
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -16,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/lease"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plainjson"
-	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // envelope is what every answer with data looks like.
@@ -96,18 +93,6 @@ func (e *envelope) appendData(b []byte) []byte {
 // leased is an answer that its reader should ask for again after a while.
 type leased interface{ GetLeaseDuration() uint64 }
 
-// needsBody is false for the warnings that must not change a released status 204, which clients
-// check.
-func needsBody(warning string) bool { return !reference.IsBroken(warning) }
-
-func (x *exchange) hasNoContent(e *envelope, result core.Result) bool {
-	if e.Data == nil {
-		return true
-	}
-	status := x.endpoint.Route.Vault.Status
-	return status != nil && status(lease.Answer(result.Output)) == http.StatusNoContent
-}
-
 func (x *exchange) succeed(op *core.Op, result core.Result) {
 	if out, ok := result.Output.(*conclavev1.RawResponse); ok && x.raw() != nil {
 		x.replyRaw(out)
@@ -141,10 +126,6 @@ func (x *exchange) succeed(op *core.Op, result core.Result) {
 		e.LeaseID, e.Renewable, e.LeaseDuration = l.Lease.Id, l.Lease.Renewable, l.Lease.Ttl
 	case leased:
 		e.LeaseDuration = l.GetLeaseDuration()
-	}
-	if len(e.Warnings) > 0 && !slices.ContainsFunc(e.Warnings, needsBody) && x.hasNoContent(e, result) {
-		x.w.Header().Set("X-Conclave-Warning", fmt.Sprintf("%.1000s", strings.Join(e.Warnings, " ")))
-		e.Warnings = nil
 	}
 	silent := e.Data == nil && e.LeaseID == "" && e.Auth == nil && e.WrapInfo == nil && len(e.Warnings) == 0
 	switch empty := op.Verb.Lists() && (bytes.HasPrefix(e.Data, noKeys) || bytes.HasPrefix(e.Data, noInfo)); {

@@ -258,7 +258,7 @@ func (t *timeline) hasReceived(r readers.Reader, x *storedValue) readers.Certain
 		return r.ReceivedSince(x.made)
 	case inject.Off("received-ranges"):
 		return x.versions.At(r.Version)
-	case isInReference && r.Instance == "": // the Vault API returns no references
+	case isInReference && r.Instance == "": // before 0.8.0, the Vault API returned no references
 		return r.Received.Intersection(x.versions).AtMost(readers.Possible).Highest()
 	}
 	return r.Received.Intersection(x.versions).Highest()

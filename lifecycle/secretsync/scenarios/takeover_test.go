@@ -100,3 +100,20 @@ func TestTakeOverHoldsBackFieldsOfAFormerCopy(t *testing.T) {
 	f.await("degraded conflict:2")
 	f.expect("db/pin", "")
 }
+
+// A move deletes its source, so the sync deleted what programs still read in the store.
+func TestAMoveDeletesNothingThatASyncWouldNotReplace(t *testing.T) {
+	t.Parallel()
+	f := setUp(t, destinationtest.AWS(t))
+	f.imported("a", "legacy", "1")
+	f.add(f.planTakeOver("take-over"))
+	f.put("b", "2")
+	f.await("current current:2")
+	for _, route := range []string{"sys/move", "sys/move/check"} {
+		for _, move := range [][2]string{{"app/a", "shop/a"}, {"app/a", "app/renamed"}, {"app/b", "shop/b"}} {
+			f.rejects(route, &conclavev1.MoveSecretRequest{From: "secret/" + move[0], To: "secret/" + move[1]}, "the sync out would delete secret/"+move[0])
+		}
+	}
+	f.Must(engine.Write, "sys/move", &conclavev1.MoveSecretRequest{From: "secret/app/a", To: "secret/shop/a", Copy: true})
+	f.Must(engine.Write, "sys/move", &conclavev1.MoveSecretRequest{From: "secret/app/b", To: "secret/app/c"})
+}

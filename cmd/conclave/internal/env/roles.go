@@ -45,7 +45,7 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 	}
 	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) bool {
 		if from != "" {
-			cli.Warn(t.c, "Vault clients do not get variables from roles")
+			cli.Warn(t.c, "Vault and AWS clients cannot read an environment with variables from roles")
 		} else if file {
 			cli.Warn(t.c, "files require `conclave run` or the agent; the Kubernetes sync controller rejects them, and Vault clients get the contents")
 		}

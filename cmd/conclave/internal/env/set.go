@@ -1,7 +1,6 @@
 package env
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
@@ -73,7 +71,7 @@ With --file, programs get the path of a file in memory that has the value.
 		}
 		in := setting(values, *ref)
 		if in.Unset = *unset; *ref {
-			return t.confirmChange(in, (*target).warnOfReaders)
+			return t.confirmChange(in, func(*target, *conclavev1.VariableChanges) bool { return false })
 		}
 		warnOfText(c, values)
 		if *local {
@@ -150,36 +148,6 @@ func (t *target) checkValueFiles(args []string) error {
 		}
 	}
 	return nil
-}
-
-// warnOfReaders names the programs that may not resolve references. Only some roles can see them.
-func (t *target) warnOfReaders(plan *conclavev1.VariableChanges) bool {
-	if plan.Version == 0 {
-		return false
-	}
-	const limit = "Vault clients, the AWS API and `kv get` get only literal variables"
-	all, err := t.cluster.KV(t.stored.Mount).Readers(t.c.Context(), t.stored.Path)
-	if err != nil {
-		cli.Warn(t.c, limit+"; the recent readers could not be listed")
-		return false
-	}
-	names := withUnknownClients(all.Readers)
-	if len(names) == 0 {
-		return false
-	}
-	cli.Warn(t.c, limit+"; check which client these recent readers use: "+join(names))
-	return true
-}
-
-// withUnknownClients omits instances, because run, the agent and the controller resolve references.
-func withUnknownClients(readers []client.Reader) []string {
-	names := map[string]bool{}
-	for _, r := range readers {
-		if r.Instance == "" {
-			names[cmp.Or(r.Name, r.ID)] = true
-		}
-	}
-	return namesOf(names)
 }
 
 func unsetCommand() *cobra.Command {

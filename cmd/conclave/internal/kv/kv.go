@@ -67,13 +67,6 @@ named config requires confirmation, or --yes.
 			if err := confirmRemoval(c, args[0], fields, "\"env set\" or `conclave kv patch`"); err != nil {
 				return err
 			}
-			loses := absentFrom(fields)
-			if leavesScope(c, args[0]) {
-				loses = nil
-			}
-			if err := confirmLoss(c, args[0], loses); err != nil {
-				return err
-			}
 			version, err := kv.Put(c.Context(), path, value, options...)
 			return showVersion(c, args[0], version, err)
 		},
@@ -175,9 +168,6 @@ version.
 			if err := known(c, kv, args[0], path, remove); err != nil {
 				return err
 			}
-			if err := confirmLoss(c, args[0], func(field string) bool { return slices.Contains(remove, field) }); err != nil {
-				return err
-			}
 			version, err := kv.Patch(c.Context(), path, fields, check...)
 			return showVersion(c, args[0], version, err)
 		},
@@ -185,7 +175,7 @@ version.
 	c.Flags().Uint32Var(&cas, "cas", 0, "check-and-set: write only if this is the current `version`")
 	c.Flags().StringSliceVar(&remove, "remove", nil, "remove this `key`")
 	cli.Must(c.RegisterFlagCompletionFunc("remove", completeField))
-	return cli.WithYes(c)
+	return c
 }
 
 // known finds keys that are misspelt: to remove what is not there would succeed and change nothing.
@@ -241,8 +231,8 @@ func kvGet() *cobra.Command {
 			default:
 				s, err = kv.GetVersion(c.Context(), path, version)
 			}
-			if err == nil && field == "" {
-				warnOfReferences(c, s)
+			if err == nil && !slices.Contains(s.Fields(), field) {
+				s, err = resolved(c, args[0], s)
 			}
 			switch {
 			case errors.Is(err, client.ErrNotFound) && strings.HasPrefix(path, "data/"):
@@ -270,6 +260,30 @@ func kvGet() *cobra.Command {
 	c.Flags().BoolVar(&raw, "raw", false, "print only the raw value, byte for byte")
 	c.Flags().Bool("keep-case", false, "with -o env, print names only as written instead of in uppercase")
 	return c
+}
+
+// resolved returns a secret with the values of its references. As in Vault's API, inherited
+// variables fail the read, because writing them back would store copies.
+func resolved(c *cobra.Command, name string, s *client.Secret) (*client.Secret, error) {
+	if s.PreviewOf() != "" || len(s.Includes()) > 0 {
+		return nil, fmt.Errorf("%s is a preview or includes a shared set, so it has only some of its variables; see `conclave env export --help`", cli.Printable(name))
+	}
+	references := s.References()
+	if len(references) == 0 {
+		return s, nil
+	}
+	cluster, err := cli.Connect(c)
+	if err != nil {
+		return nil, err
+	}
+	values, err := cluster.Resolve(c.Context(), s)
+	if err != nil {
+		return nil, err
+	}
+	for variable := range references {
+		references[variable] = values[variable]
+	}
+	return s.Resolved(references, nil)
 }
 
 // view is a secret as JSON: the fields of an object, or bytes in base64.

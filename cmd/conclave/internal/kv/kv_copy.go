@@ -40,7 +40,10 @@ func copyCommand(name, alias, short string, moves bool) *cobra.Command {
 
 The secret keeps its age, its approval requirements and its known readers.
 Policies, shares and syncs name paths, and do not follow it. In the directory of
-an app, the secret gets the owner and environment labels of that app.`,
+an app, the secret gets the owner and environment labels of that app.
+
+A move is rejected if a service refers to the secret, or if the secret would
+leave a sync.`,
 		Example: fmt.Sprintf(`  conclave kv %s secret/app/db secret/shop/db
   conclave kv %[1]s secret/app/db secret/shop/db --all-versions
   conclave kv %[1]s secret/app secret/shop --recursive`, name),
@@ -78,11 +81,6 @@ func (m *mover) secret(args []string) error {
 	case err == nil && m.history:
 		if _, err := target.Describe(c.Context(), to); errors.Is(err, client.ErrUnversioned) {
 			return cli.Usagef("the mount of %s is not versioned; omit --all-versions", cli.Printable(args[1]))
-		}
-	}
-	if m.moves {
-		if err := confirmLoss(c, args[0], nil); err != nil {
-			return err
 		}
 	}
 	version, err := m.onServer(args[0], args[1], source.Unversioned())
@@ -173,9 +171,7 @@ func (m *mover) directory(from, to string) error {
 		case e.Deleted || e.Version == 0 && !source.Unversioned():
 			result.Skipped++
 		default:
-			if names = append(names, e.Name); m.moves {
-				tellDependents(m.c, from+"/"+e.Name)
-			}
+			names = append(names, e.Name)
 		}
 	}
 	if len(names)+result.Skipped == 0 {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // chosen are versions of a secret; none means the newest.
@@ -78,11 +77,6 @@ func versionsCommand(use, short string, act func(c *cobra.Command, on *chosen) e
 func kvDelete() *cobra.Command {
 	c := versionsCommand("delete", "Soft-delete versions of a secret",
 		func(c *cobra.Command, on *chosen) error {
-			if all := dependentsOf(c, on.name); len(on.versions) == 0 || slices.Contains(on.versions, all.CurrentVersion) {
-				if err := confirmBreak(c, reference.WouldBreak(all, nil)); err != nil {
-					return err
-				}
-			}
 			on.done = cli.Linef("Deleted %s of %s. %s", versionNames(on.versions), cli.Printable(on.name), undeleteHint(on.name, on.versions))
 			err := on.kv.Delete(c.Context(), on.path, on.versions...)
 			if errors.Is(err, client.ErrUnversioned) && len(on.versions) == 0 {
@@ -116,7 +110,6 @@ func deleteBelow(c *cobra.Command, name string) error {
 		}
 		if !e.Deleted && e.Version != 0 || kv.Unversioned() {
 			found, versions = append(found, e.Name), append(versions, e.Version)
-			tellDependents(c, name+"/"+e.Name)
 			shown.Add(name+"/"+e.Name, cli.FormatNonZero(e.Version))
 		}
 	}
@@ -132,12 +125,40 @@ func deleteBelow(c *cobra.Command, name string) error {
 	if err := cli.Confirm(c, "%s%s", shown, effect); err != nil {
 		return err
 	}
-	for i, below := range found {
-		if err := remove(strings.TrimPrefix(folder+"/"+below, "/"), versions[i]); err != nil {
-			return fmt.Errorf("deleted %d of %d secrets, then failed at %s: %w", i, len(found), cli.Printable(below), err)
-		}
+	if err := removeAll(found, func(i int) error { return remove(strings.TrimPrefix(folder+"/"+found[i], "/"), versions[i]) }); err != nil {
+		return err
 	}
 	return cli.Show(c, map[string]any{"path": name, "deleted": found}, cli.Linef("Deleted %s under %s/.%s", cli.Plural(len(found), "secret"), cli.Printable(name), way))
+}
+
+// removeAll repeats rejected removals while others succeed, because a secret can be removed only
+// after the variables that refer to it.
+func removeAll(names []string, remove func(i int) error) error {
+	removed := map[int]bool{}
+	for {
+		var failure error
+		before := len(removed)
+		for i, name := range names {
+			if removed[i] {
+				continue
+			}
+			err := remove(i)
+			if err == nil {
+				removed[i] = true
+				continue
+			}
+			failure = fmt.Errorf("failed at %s: %w", cli.Printable(name), err)
+			if !errors.Is(err, client.ErrPrecondition) {
+				break
+			}
+		}
+		if failure == nil {
+			return nil
+		}
+		if len(removed) == before || !errors.Is(failure, client.ErrPrecondition) {
+			return fmt.Errorf("deleted %d of %d secrets, then %w", len(removed), len(names), failure)
+		}
+	}
 }
 
 func kvUndelete() *cobra.Command {
@@ -192,9 +213,6 @@ func kvDestroy() *cobra.Command {
 			}
 			if len(on.versions) == 0 {
 				on.versions = []uint32{known.Current} // what is shown now, even if a newer one comes meanwhile
-			}
-			if slices.Contains(on.versions, known.Current) {
-				tellDependents(c, on.name)
 			}
 			err = cli.Confirm(c, "This permanently destroys these versions of %s: %s. The latest version is %d.",
 				cli.Printable(on.name), strings.Trim(fmt.Sprint(on.versions), "[]"), known.Current)

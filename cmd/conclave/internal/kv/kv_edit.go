@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/dotenv"
 	jsonobject "github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/textfile"
@@ -58,9 +57,6 @@ while you edit it, your edit is not saved.`,
 				value := client.Bytes(text)
 				if s.IsObject() {
 					value, err = client.Object(json.RawMessage(text)), jsonobject.Check(text)
-				}
-				if err == nil {
-					err = confirmLoss(c, args[0], absentFrom(dotenv.Fields(text)))
 				}
 				var version client.Version
 				if err == nil {

@@ -60,9 +60,6 @@ func kvRollback() *cobra.Command {
 			if err := checkSameReferences(c, kv, old); err != nil {
 				return err
 			}
-			if err := confirmLoss(c, args[0], func(field string) bool { return !slices.Contains(old.Fields(), field) }); err != nil {
-				return err
-			}
 			written, err := kv.Put(c.Context(), path, old.Value(), client.CheckAndSet(known.Current))
 			return showVersion(c, args[0], written, err)
 		},

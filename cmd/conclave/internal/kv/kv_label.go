@@ -23,11 +23,6 @@ func labelSecret(c *cobra.Command, name string, fields []client.SetMetadata) err
 	if unknown != nil && strings.Contains(path, "*") {
 		return cli.Usagef("paths have no wildcards; to update all secrets in a directory, name the directory and add --recursive")
 	}
-	if leavesScope(c, name) {
-		if err := confirmLoss(c, name, nil); err != nil {
-			return err
-		}
-	}
 	if err := kv.SetMetadata(c.Context(), path, fields...); err != nil {
 		return withLabelFlags(err)
 	}
@@ -99,9 +94,6 @@ func labelDirectory(c *cobra.Command, name string, flags *metadataFlags, dryRun 
 		found++
 		if changes := flags.changes(c, e.Metadata); changes != nil {
 			all = append(all, relabeled{Path: name + "/" + e.Name, Changes: changes, inMount: strings.TrimPrefix(directory+"/"+e.Name, "/")})
-			if leavesScope(c, name+"/"+e.Name) {
-				tellDependents(c, name+"/"+e.Name)
-			}
 			preview.Add(name+"/"+e.Name, strings.Join(changes, ", "))
 		}
 	}

@@ -134,7 +134,6 @@ func metadataPurge() *cobra.Command {
 				return err
 			}
 			warnOfMark(c, args[0])
-			tellDependents(c, args[0])
 			owner := ""
 			if d.Owner != "" {
 				owner = ", owned by " + cli.Printable(d.Owner)

@@ -1,0 +1,113 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/approval"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
+)
+
+// readOverHTTP reads like a Vault client, which would accept a request for approval too.
+func (s service) readOverHTTP(path string, version uint32) (string, error) {
+	r := s.Request(engine.Read, path, &conclavev1.GetRequest{Version: version})
+	r.Edge, r.Approval.Mode = "http", approval.Wrap
+	out, err := s.Do(r)
+	stored, _ := out.(*conclavev1.GetResponse)
+	return string(stored.GetValue().GetObject()), err
+}
+
+func (s service) mustReadOverHTTP(path string) string {
+	s.Helper()
+	data, err := s.readOverHTTP(path, 0)
+	if err != nil {
+		s.Fatal(err)
+	}
+	return data
+}
+
+func (s service) failsOverHTTP(path string, version uint32, kind fault.Kind, parts ...string) {
+	s.Helper()
+	data, err := s.readOverHTTP(path, version)
+	if !fault.Is(err, kind) || data != "" {
+		s.Errorf("reading %s returns %q and %v, want an error of the kind %s", path, data, err, kind)
+	}
+	s.expect(err, parts...)
+}
+
+// After a schedule had made a variable a reference, Vault clients got a success without it.
+func TestVaultClientsGetReferences(t *testing.T) {
+	s := newService(t)
+	app := service{s.By(s.Token(&conclavev1.CreateTokenRequest{DisplayName: "program", Policies: []string{"app.web.orders.dev"}}).Token)}
+	const key = "3b1f6c0e9a7d42e58c14f0b2a6d97e31"
+	s.store(dev, "SESSION_KEY", key)
+	s.Write("sys/apps/web/orders/dev/rotations/SESSION_KEY/schedule", `{"rotator": "random", "every": "30d"}`)
+	s.Write(dev, setURL)
+	s.expect(app.mustReadOverHTTP(config), `"SESSION_KEY":"`+key, `"URL":"canary-text:shared"`, `"KEY":"${PORT}"`)
+	s.expect(s.Readers(target), "program 1")
+	s.expect(s.Readers("secret/data/web/orders/dev/SESSION_KEY"), "program 1")
+	isAudited := false
+	for line := range strings.Lines(s.AuditText()) {
+		isAudited = isAudited || strings.Contains(line, `"`+target+`"`) && strings.Contains(line, "implied_by") && strings.Contains(line, "program")
+	}
+	s.expect(isAudited, "true")
+	s.expect(s.literals(0), "!URL")
+
+	r := s.Request(engine.Read, "secret/subkeys/web/orders/dev/config", new(conclavev1.SubkeysRequest))
+	r.Edge = "http"
+	names, err := s.Do(r)
+	s.expect(fmt.Sprint(names, err), "SESSION_KEY", "URL")
+}
+
+func TestVaultClientsGainNoAccessThroughReferences(t *testing.T) {
+	s := newService(t)
+	s.Write(dev, setURL)
+	s.Write("identity/group/name/leads", `{}`)
+	const all = `path "secret/data/*" { capabilities = ["read"] }` + "\n"
+	for name, rules := range map[string]string{
+		"none":   `path "secret/data/web/orders/*" { capabilities = ["read"] }`,
+		"denied": all + `path "` + target + `" { capabilities = ["deny"] }`,
+		"controlled": all + `path "` + target + `" {
+			capabilities = ["read"]
+			control_group = { factor "leads" { identity { group_names = ["leads"], approvals = 1 } } }
+		}`,
+	} {
+		service{s.By(s.with(name, rules))}.failsOverHTTP(config, 0, fault.Denied, "URL refers to")
+	}
+	reader := service{s.By(s.with("all", all))}
+	reader.mustReadOverHTTP(config)
+	s.RequireApproval("secret/web/shared/dev/db")
+	reader.failsOverHTTP(config, 0, fault.Denied, "URL refers to", "requires approval")
+}
+
+func TestVaultClientsGetNoIncompleteVariables(t *testing.T) {
+	s := newServiceWithRoles(t)
+	s.Write("sys/services/web/shared", `{}`)
+	s.Write(target, `{"data": {"password": "shared"}}`)
+	s.Write(dev, setURL)
+	s.Write(dev+"/previews/pr", `{"set": [{"name": "PORT", "value": "2"}]}`)
+	s.failsOverHTTP("secret/data/web/orders/dev/previews/pr", 0, fault.Precondition, "a preview inherits")
+	s.breakTarget()
+	s.failsOverHTTP(config, 0, fault.Precondition, "URL refers to", "is deleted")
+	s.Write(dev, `{"unset": "URL"}`)
+	s.failsOverHTTP(config, 1, fault.Precondition, "removed since: URL")
+	s.Op(engine.Write, dev, fromRole("DB", shopRole, "postgres://db/shop"))
+	s.failsOverHTTP(config, 0, fault.Precondition, "DB refers to", "a role issues")
+}
+
+func TestWritingBackAReadKeepsItsReferences(t *testing.T) {
+	s := newService(t)
+	s.Write(dev, setURL)
+	read := `{"data": ` + strings.Replace(s.mustReadOverHTTP(config), `"PORT":"1"`, `"PORT":"2"`, 1) + `}`
+	writer := s.By(s.with("writer", `path "secret/data/web/orders/*" { capabilities = ["update"] }
+		path "secret/data/web/shared/*" { capabilities = ["read"] }`))
+	writer.Rejects(engine.Write, config, read, "URL is a reference") // or it could test guesses
+	s.Op(engine.Write, config, read)
+	s.expect(s.literals(0), `"PORT":"2"`, "!URL")
+	s.Write(target, `{"data": {"password": "rotated"}}`)
+	s.expect(s.mustReadOverHTTP(config), "canary-text:rotated")
+	s.Rejects(engine.Write, config, read, "URL is a reference")
+}
