@@ -55,7 +55,6 @@ var offersAChoice = map[string]string{
 	"project/saved.go":                       "an error that names --service",
 	"run/files.go":                           "an error that names --allow-disk",
 	"snapshot/operator_snapshot_schedule.go": "deletes no snapshot without --yes",
-	"team/scope.go":                          "a warning",
 }
 
 // Each command read its files in its own way, and a large one exhausted the memory.
