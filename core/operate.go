@@ -239,11 +239,12 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 	if err != nil {
 		return nil, err
 	}
-	out, err := t.Route.Handle(ctx, call, input)
+	run := func(input proto.Message) (proto.Message, error) { return t.Route.Handle(ctx, call, input) }
+	out, err := run(input)
 	if err != nil && fault.Is(err, fault.Invalid) { // KV rejects a field with the name of a reference
 		if literals := c.withoutResolved(a, t, input); literals != nil {
 			call.Warnings = nil
-			out, err = t.Route.Handle(ctx, call, literals)
+			out, err = run(literals)
 		}
 	}
 	token.Typed(call.Login, t.Mount.Config)
