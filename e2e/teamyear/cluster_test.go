@@ -7,10 +7,12 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -119,21 +121,38 @@ func (c *cluster) sdk(who string) *client.Client {
 	return c.clients[who]
 }
 
-// http sends a request for a KV secret to the Vault API, and returns the response's body.
-func (c *cluster) http(who, method, path string, data map[string]any) string {
-	c.Helper()
+// vaultRequest sends a request for the KV mount to the Vault API, and returns the response's body.
+// A request that waits for approval has failed.
+func (c *cluster) vaultRequest(who, method, path string, input any) (string, error) {
 	var body bytes.Buffer
-	if data != nil {
-		c.ok(json.NewEncoder(&body).Encode(map[string]any{"data": data}))
+	if input != nil {
+		c.ok(json.NewEncoder(&body).Encode(input))
 	}
-	r, w := httptest.NewRequest(method, "https://localhost/v1/secret/data/"+path, &body), httptest.NewRecorder()
+	r, w := httptest.NewRequest(method, "https://localhost/v1/secret/"+path, &body), httptest.NewRecorder()
 	if r.Header.Set("X-Vault-Token", c.token(who)); method == http.MethodPatch {
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
-	if c.vault.ServeHTTP(w, r); w.Code >= 300 {
-		c.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
+	c.vault.ServeHTTP(w, r)
+	response := w.Body.String()
+	if w.Code >= http.StatusInternalServerError {
+		c.Errorf("%s %s: %d %s", method, path, w.Code, response)
 	}
-	return w.Body.String()
+	if w.Code >= http.StatusMultipleChoices || strings.Contains(response, `"wrap_info":{`) {
+		return response, fmt.Errorf("%s %s: %d %s", method, path, w.Code, response)
+	}
+	return response, nil
+}
+
+// http is vaultRequest for the data of a secret, and must succeed.
+func (c *cluster) http(who, method, path string, data map[string]any) string {
+	c.Helper()
+	var input any
+	if data != nil {
+		input = map[string]any{"data": data}
+	}
+	response, err := c.vaultRequest(who, method, "data/"+path, input)
+	c.ok(err)
+	return response
 }
 
 // runJob runs a job for some virtual time, which passes only while the job is idle.

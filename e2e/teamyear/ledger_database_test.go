@@ -217,6 +217,23 @@ func (y *ledgerYear) restorePassword() bool {
 	return y.rotate(false)
 }
 
+// rollBackPassword is "kv undelete" and "kv rollback" after a rotation. Each request may fail, but
+// programs must still get a password that works.
+func (y *ledgerYear) rollBackPassword() bool {
+	version, revoked := y.newest(databaseSecret), y.currentLogin()
+	y.rotate(false)
+	working, own := y.currentLogin(), y.as(lead)
+	_, err := own.Try(engine.Write, "secret/undelete/"+databaseSecret, fmt.Sprintf(`{"versions": [%d]}`, version))
+	y.expect(y.stored(databaseSecret, version) == nil, "an undelete delivers a revoked password, and returns %v", err)
+	_, err = own.Try(engine.Write, "secret/data/"+databaseSecret, fmt.Sprintf(`{"data": {"id": %q, "value": %q}}`, revoked.Id, revoked.Value))
+	y.expect(y.accepts(y.currentLogin()), "a rollback makes a revoked password current, and returns %v", err)
+	if !y.accepts(y.currentLogin()) { // the year goes on, to find other faults
+		own.Write("secret/data/"+databaseSecret, `{"data": {"id": %q, "value": %q}}`, working.Id, working.Value)
+		y.work("")
+	}
+	return true
+}
+
 // failOverDuringRotation loses the end of a rotation, and all else since the saved state.
 func (y *ledgerYear) failOverDuringRotation() bool {
 	at := []string{"create", "set", "test", "finish"}[y.seen["fail over"]%4]

@@ -41,7 +41,7 @@ var ledgerSteps = []ledgerStep{
 	{"stop a program", 1, (*ledgerYear).stopProgram},
 	{"read with a token", 2, (*ledgerYear).readWithToken},
 	{"leave", 2, (*ledgerYear).leave},
-	{"rotate", 1, func(y *ledgerYear) bool { return y.rotate(false) }},
+	{"rotate and roll back", 1, (*ledgerYear).rollBackPassword},
 	{"leak the password", 1, func(y *ledgerYear) bool { return y.rotate(true) }},
 	{"write metadata", 1, (*ledgerYear).writeMetadata},
 	{"end overlap", 1, (*ledgerYear).endOverlap},
