@@ -150,6 +150,7 @@ func (y *grantsYear) leaveAsLastAdmin() {
 			y.setRoles(who, environment, grant{who: who, environment: environment, role: admin})
 		}
 	}
+	y.dismiss(y.who)
 	appoint(y.who)
 	y.attempt("the removal of one of two admins", mustSucceed, y.remove(lead, lead))
 	y.compareAccess(lead)

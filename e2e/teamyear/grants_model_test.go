@@ -115,8 +115,8 @@ func (m *grants) setRoles(who, environment string, roles ...grant) {
 	m.roles = append(slices.DeleteFunc(m.roles, func(g grant) bool { return g.who == who && g.environment == environment }), roles...)
 }
 
-// afterAdding returns a person's roles in an environment if a request for a role succeeds. The
-// person is then nothing higher where the role applies, and an omitted limit stays.
+// afterAdding returns a person's roles in an environment if a request for a role succeeds. An
+// omitted limit stays, and a role that would make the new one pointless is replaced.
 func (m *grants) afterAdding(asked grant) (after []grant, want verdict) {
 	held := m.rolesOf(asked.who, asked.environment)
 	if slices.ContainsFunc(held, func(g grant) bool { return m.hasExpired(g.expires) }) {
@@ -129,14 +129,15 @@ func (m *grants) afterAdding(asked grant) (after []grant, want verdict) {
 		overlaps := old.service == asked.service || old.service == "" || asked.service == ""
 		losesService := old.service != "" && asked.service == ""
 		losesExpiry := overlaps && !old.expires.IsZero() && asked.expires.IsZero()
+		isWider := old.role > asked.role || old.role == asked.role && old.service == ""
 		switch {
 		case isPermanent && !asked.isLimited():
 		case losesService || losesExpiry:
 			old.role, want = asked.role, mayFail
 			after, added = append(after, old), nil
-		case overlaps && old.role > asked.role:
-			want = mayFail
 		case old.isLimited() && old.service == asked.service:
+		case overlaps && isWider:
+			want = mayFail
 		default:
 			after = append(after, old)
 		}

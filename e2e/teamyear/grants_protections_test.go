@@ -89,13 +89,9 @@ func (y *grantsYear) sibling(app *secret) *secret {
 	return y.apps[slices.IndexFunc(y.apps, func(s *secret) bool { return s != app && s.service() == app.service() })]
 }
 
-func promotion(v variable) *changeRequest {
-	return &changeRequest{From: v.app.environment(), Promote: []string{v.name}}
-}
-
 func (y *grantsYear) promoteVariable(v variable) {
-	to := y.sibling(v.app)
-	y.apply(y.developerOf(v.app, to), to, promotion(v), to.current().with(v.name, v.app.current()[v.name]))
+	to, in := y.sibling(v.app), &changeRequest{From: v.app.environment(), Promote: []string{v.name}}
+	y.apply(y.developerOf(v.app, to), to, in, to.current().with(v.name, v.app.current()[v.name]))
 }
 
 func (y *grantsYear) rename(v variable) {
@@ -131,7 +127,7 @@ func approvalSteps() []grantsStep {
 	return []grantsStep{
 		{"require approval after a schedule", func(y *grantsYear) {
 			v := y.schedule(y.assign(lead, pick(y.year, y.apps), y.newName("KEY"), y.key()))
-			y.whileGuarded(v.app, func() { y.rollBackSchedule(v) })
+			y.whileGuarded(v.app, func() { y.detachGuarded(v) })
 		}},
 		{"require approval before a schedule", func(y *grantsYear) {
 			v := y.assign(lead, pick(y.year, y.apps), y.newName("KEY"), y.key())
@@ -139,9 +135,7 @@ func approvalSteps() []grantsStep {
 		}},
 		{"require approval before a promotion", func(y *grantsYear) {
 			v := y.assign(lead, pick(y.year, y.apps), y.newName("KEY"), y.key())
-			y.whileGuarded(v.app, func() {
-				y.attempt("a promotion without approval", mustFail, y.requestChange(lead, y.sibling(v.app), promotion(v)))
-			})
+			y.whileGuarded(v.app, func() { y.promoteGuarded(v) })
 		}},
 		{"require approval for a target", func(y *grantsYear) { y.whileGuarded(y.refer(pick(y.year, y.apps)), func() {}) }},
 	}
@@ -186,8 +180,17 @@ func (y *grantsYear) scheduleGuarded(v variable) {
 	}
 }
 
-// rollBackSchedule returns to a version from before the schedule, which keeps the reference.
-func (y *grantsYear) rollBackSchedule(v variable) {
+// promoteGuarded must fail, because the other environment requires no approval.
+func (y *grantsYear) promoteGuarded(v variable) {
+	to, in := y.sibling(v.app), map[string]any{"from": v.app.environment(), "promote": v.name}
+	if y.attempt("a promotion that loses a requirement", mustFail, y.withApproval(lead, "write", "sys/variables/"+to.app(), in)) {
+		to.write(lead, y.now(), to.current().with(v.name, v.app.current()[v.name]))
+	}
+}
+
+// detachGuarded tries to replace a scheduled value. A rollback to before the schedule keeps the
+// reference.
+func (y *grantsYear) detachGuarded(v variable) {
 	y.attempt("a rotation without approval", mustFail, y.call(lead, "write", rotationOf(v), json.RawMessage(randomRotator)))
 	in := map[string]any{"rollback": len(v.app.versions) - 1}
 	y.attempt("an approved rollback", mayFail, y.withApproval(lead, "write", "sys/variables/"+v.app.app(), in))

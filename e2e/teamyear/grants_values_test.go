@@ -133,25 +133,21 @@ func (y *grantsYear) refer(app *secret) *secret {
 // turn a reference into a copy.
 func (y *grantsYear) editAsVaultClient() {
 	for _, app := range y.apps {
-		who, want := y.developerOf(app), mustSucceed
-		if y.hasReferences(app) {
-			want = mayFail
-		}
-		read, _ := y.readOverHTTP(who, app, 0)
-		v := y.key()
-		if read != nil {
-			read["API_KEY"] = v.text
-			_, err := y.vaultRequest(who, http.MethodPost, "data/"+app.path, map[string]any{"data": read})
-			if y.attempt("writing back a Vault client's read", want, err) {
-				app.write(who, y.now(), app.current().with("API_KEY", v))
-			}
+		y.refer(app)
+		who, v := y.developerOf(app), y.key()
+		read, err := y.readOverHTTP(who, app, 0)
+		y.ok(err)
+		read["API_KEY"] = v.text
+		_, err = y.vaultRequest(who, http.MethodPost, "data/"+app.path, map[string]any{"data": read})
+		if y.attempt("writing back a Vault client's read", mustSucceed, err) {
+			app.write(who, y.now(), app.current().with("API_KEY", v))
 		}
 		v = y.number()
 		if y.attempt("a patch", mustSucceed, y.patchOverHTTP(who, app, "PORT", v)) {
 			app.write(who, y.now(), app.current().with("PORT", v))
 		}
 	}
-	for _, environment := range environments {
+	for _, environment := range environments { // a copy would keep the earlier password
 		y.store(y.at("web/shared/"+environment+"/db"), fields{"password": y.key()})
 	}
 }
