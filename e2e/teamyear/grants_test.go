@@ -117,7 +117,7 @@ func (y *grantsYear) play(decks int) {
 func (y *grantsYear) attempt(request string, want verdict, err error) bool {
 	y.Helper()
 	y.Logf("  %s: %v", request, err)
-	y.expect(err != nil || want != mustFail, request+" has succeeded")
+	y.expect(err != nil || want != mustFail, request+" has succeeded in the step with %s", y.who)
 	y.expect(err == nil || want != mustSucceed, request+" was rejected: %v", err)
 	y.expect(!errors.Is(err, client.ErrInternal), request+" has failed in the server: %v", err)
 	return err == nil

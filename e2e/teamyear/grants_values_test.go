@@ -259,7 +259,7 @@ func (y *grantsYear) rotateDirectory(selected string) {
 	y.runRotations()
 	y.expect(y.adopt(own), "a directory's policy has not rotated a generated value")
 	for _, s := range foreign {
-		y.expect(!y.adopt(s), "a directory's policy has replaced a foreign "+path.Base(s.path))
+		y.expect(!y.adopt(s), "a directory's policy has replaced a foreign "+path.Base(s.path)+" at %s", s.path)
 	}
 	y.compare()
 	y.Op("delete", "sys/rotation/policies/directory", "")
@@ -309,6 +309,6 @@ func (y *grantsYear) removeTarget(way string, remove func(*grantsYear, *secret) 
 		y.attempt(way+" an unused secret", mustSucceed, remove(y, s))
 	}
 	_, err := y.readOverHTTP(lead, s, 0)
-	y.expect(err != nil, way+" has left the secret readable")
+	y.expect(err != nil, way+" has left %s readable", s.path)
 	y.forget(s)
 }
