@@ -222,6 +222,7 @@ var variables = []struct {
 		{"RUNTIME_DIRECTORY", "Set by systemd. `conclave run` prefers it to `XDG_RUNTIME_DIR` for variables that are files."},
 		{"XDG_CONFIG_HOME", "Contexts are saved in its `conclave` subdirectory. The default is `~/.config`."},
 		{"SUDO_USER", "Set by sudo. `conclave operator setup` then suggests commands with `sudo`."},
+		{"SUDO_COMMAND", "Set by sudo. A command that a person has typed after `sudo` can then [ask questions](contexts.md#questions)."},
 		{"XDG_RUNTIME_DIR", "In-memory directory for the files of `conclave run` and `conclave kv edit`. The fallback is `/dev/shm`. `conclave operator setup --config` keeps its temporary key there, or in `/run`."},
 		{"NOTIFY_SOCKET", "Socket at which `conclave agent` tells systemd that its files exist."},
 		{"KUBERNETES_SERVICE_HOST", "Host of the Kubernetes API, for the `conclave kubernetes` commands."},

@@ -15,8 +15,8 @@ var (
 	mysqlParts = lazyregexp.New(`(?s)^([^\s:/=,;"'{(<\[]*(?::.*)?)@([\w+-]*\([^()]*\)|(?:tcp|unix)?)/[^/?]*(?:\?([^/]*))?$`)
 	// afterLabel is a line such as "dsn: USER:PASSWORD".
 	afterLabel = lazyregexp.New(`^[^:]*:\s[^:]*:`)
-	// withoutAddress has plain names for the user and the database, because other text has "@/" too,
-	// such as the password "a:b@/#c".
+	// withoutAddress has plain names for the user and the database, because other text has "@/"
+	// too, such as the password "a:b@/#c".
 	withoutAddress = lazyregexp.New(`^[\w.@-]*:\S.*@(?:tcp|unix)?/[\w-]*(?:\?\w+=[^/]*)?\n?$`)
 )
 
