@@ -200,7 +200,7 @@ var variables = []struct {
 		{"CONCLAVE_JWT_FILE", "File with the JWT for `CONCLAVE_AUTH` or `CONCLAVE_SERVICE`. It is read again, so it can be replaced at run time."},
 		{"CONCLAVE_SERVICE", "A [service token](../get-started/deploy.md), or the string of an [OIDC identity](apps.md#oidc-on-a-hosting-platform). It replaces the context."},
 		{"CONCLAVE_ENV", "Environment for `run` and for `env` commands that change nothing, if neither `--env` nor `CONCLAVE_SERVICE` names one. A change then requires `--env`."},
-		{"CONCLAVE_PREVIEW", "Preview for `run`, `env get`, `env list` and `env export`, if `--preview` names none. `env set`, `env unset` and `env import` then require `--preview`."},
+		{"CONCLAVE_PREVIEW", "Preview for `run`, `env get`, `env list` and `env export`, if `--preview` names none. `env set`, `env unset` and `env import` then require `--preview`, and other changes `--env`."},
 		{"CONCLAVE_JWT", "The platform's JWT, for a `CONCLAVE_SERVICE` without a token."},
 		{"ACTIONS_ID_TOKEN_REQUEST_URL", "Set by GitHub Actions. The client requests the job's JWT there, for the `CONCLAVE_SERVICE` of a `github` identity."},
 		{"ACTIONS_ID_TOKEN_REQUEST_TOKEN", "Set by GitHub Actions, for that request."},

@@ -61,7 +61,13 @@ func kvRollback() *cobra.Command {
 				return err
 			}
 			written, err := kv.Put(c.Context(), path, old.Value(), client.CheckAndSet(known.Current))
-			return showVersion(c, args[0], written, err)
+			if err != nil {
+				return err
+			}
+			if err := checkSameReferences(c, kv, old); err != nil { // a deleted version kept its own
+				return fmt.Errorf("the rollback is incomplete: %w", err)
+			}
+			return showVersion(c, args[0], written, nil)
 		},
 	}
 	c.Flags().Uint32Var(&version, "version", 0, "`version` to restore (default: the previous one)")

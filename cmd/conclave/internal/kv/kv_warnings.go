@@ -59,10 +59,8 @@ func checkSameReferences(c *cobra.Command, kv *client.KV, old *client.Secret) er
 		return nil
 	}
 	current := new(client.Secret)
-	if s, err := kv.Get(c.Context(), old.Path); err == nil {
+	if s, err := kv.Get(c.Context(), old.Path); err == nil { // otherwise, the check after the write finds them
 		current = s
-	} else {
-		cli.Warn(c, "the latest version cannot be read, and any references that it has may remain; to restore references too, see `conclave env rollback --help`")
 	}
 	isSame := maps.Equal(current.References(), old.References()) && slices.Equal(current.Files(), old.Files())
 	if !isSame || !slices.Equal(current.Includes(), old.Includes()) {

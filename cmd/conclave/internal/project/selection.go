@@ -131,6 +131,15 @@ func fromVariable(c *cobra.Command, use Use, flag, variable, byDefault string) (
 	return value, nil
 }
 
+// ignoresPreview reports whether a command without --preview would use an unnamed environment in
+// place of the preview in CONCLAVE_PREVIEW.
+func ignoresPreview(c *cobra.Command) bool {
+	if c.Flag("preview") != nil || c.Name() == "init" {
+		return false
+	}
+	return os.Getenv("CONCLAVE_PREVIEW") != "" && len(FlagEnvironments(c)) == 0
+}
+
 // Select takes each part from the flags, or else CONCLAVE_SERVICE, or else CONCLAVE_ENV and
 // CONCLAVE_PREVIEW, or else the project file once the user has confirmed it. Of several
 // environments, it returns the first.
@@ -156,6 +165,9 @@ func Select(c *cobra.Command, use Use) (s Selection, err error) {
 		if s.Environment, err = fromVariable(c, use, "env", "CONCLAVE_ENV", defaultEnvironment); err != nil {
 			return s, err
 		}
+	}
+	if use == ToWrite && ignoresPreview(c) {
+		return s, cli.Usagef("this command cannot change the preview in CONCLAVE_PREVIEW; to change an environment, add --env")
 	}
 	s.Environment = cmp.Or(s.Environment, defaultEnvironment)
 	if s.Service != "" {
