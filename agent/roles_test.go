@@ -70,7 +70,7 @@ func (s *service) onlyDeliveryIssues() {
 	values := make(chan Value)
 	go func() { fails((<-values).Err, "FollowWith"); cancel() }()
 	Follow(ctx, s.app, s.path, nil, t.Logf, values)
-	put(t, s.operator, "count/shared/dev/db", "renamed", "k")
+	s.unchecked(func() { put(t, s.operator, "count/shared/dev/db", "renamed", "k") })
 	fails(s.shell(Options{}, "true"), "no such field")
 	s.await(counts, "0 issued, 0 left")
 

@@ -52,7 +52,7 @@ func unresolved(failure error) error {
 	if cause, ok := errors.AsType[*fault.Error](failure); ok && cause.Kind != fault.NotFound {
 		kind = cause.Kind
 	}
-	return fault.Wrap(failure, kind, "%s; 'conclave env check' examines all references", failure)
+	return fault.Wrap(failure, kind, "%s; to examine all references, see 'conclave env check --help'", failure)
 }
 
 // readTarget runs the read of a target like one that the caller has sent, and adds it to the

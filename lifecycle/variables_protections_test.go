@@ -201,7 +201,7 @@ func (s service) asApp(app string) *scenario.Stage {
 func TestAnInheritedRequirementStopsNoServiceOrRotation(t *testing.T) {
 	s := newService(t)
 	const session, token, steps = "web/orders/dev/SESSION", "secret/web/orders/dev/TOKEN", "sys/apps/web/rotator/dev/steps/"
-	own, other, worker := s.asApp("web/orders/dev"), s.asApp("web/mail/dev"), s.asApp("web/rotator/dev")
+	other, worker := s.asApp("web/mail/dev"), s.asApp("web/rotator/dev")
 	s.setText("SESSION", firstKey)
 	s.setText("TOKEN", strings.ToUpper(firstKey))
 	s.Write(rotations+"SESSION/schedule", `{"rotator": "random", "every": "30d"}`)
@@ -209,6 +209,7 @@ func TestAnInheritedRequirementStopsNoServiceOrRotation(t *testing.T) {
 	s.Write("sys/variables/web/mail/dev", `{"grant": true, "set": [{"name": "KEY", "reference": true, "value": "${secret/%s#value}"}]}`, session)
 	s.Write("secret/data/web/orders/dev/unscheduled", `{"data": {"a": "b"}}`)
 	s.RequireApproval(devVariables)
+	own := s.asApp("web/orders/dev")
 
 	s.Op(engine.Read, "secret/data/web/orders/dev/unscheduled", "")
 	own.Rejects(engine.Read, "secret/data/"+session, "", "requires approval") // or an admin could read it with a service's token

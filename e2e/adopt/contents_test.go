@@ -47,7 +47,7 @@ func missKeys(t *testing.T, c *company.Company, app string) {
 			t.Errorf("%v: got %v, want a rejection", args, err)
 		}
 	}
-	s.edit(0, `sed -i '/^MAIL_TOKEN\|^SPICE\|^GRAIN/d' "$1"`, "")
+	s.edit(3, `sed -i '/^MAIL_TOKEN\|^SPICE\|^GRAIN/d' "$1"`, "", "The secret is kept")
 	for _, args := range removals {
 		s.admin.Run(append(args, "--yes")...)
 	}

@@ -11,6 +11,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -146,14 +148,39 @@ func (y *grantsYear) whileGuarded(s *secret, act func()) {
 	requirement := "sys/approval-requirements/secret/" + s.path
 	_, approver := y.By("").Login("staff", `{"name": "`+auditor+`"}`)
 	y.hire(grant{environment: s.environment(), role: developer})
-	y.Write(requirement, `{"approvers": [%q], "protect": true}`, approver)
+	input := map[string]any{"approvers": []string{approver}, "protect": true}
+	y.tokens["operator"] = y.Init.RootToken
+	y.attempt("a requirement that stops a service", mustFail, y.call("operator", "write", requirement, input))
+	y.beforeIdentities(func() { y.ok(y.call("operator", "write", requirement, input)) })
 	y.guarded[s] = true
 	y.compareAccess(y.who)
 	act()
 	y.compareAccess(y.who)
-	y.tokens["operator"] = y.Init.RootToken
 	y.ok(y.withApproval("operator", "delete", requirement, nil))
 	delete(y.guarded, s)
+}
+
+// beforeIdentities runs an action as if no service had an identity yet.
+func (y *grantsYear) beforeIdentities(act func()) {
+	records := map[string]*engine.Record{}
+	y.CommitDirectly(func(tx *state.Tx) error {
+		for at := range tx.View.Scan(variables.AppsPrefix, "") {
+			record, _, err := tx.Get(at)
+			if err != nil {
+				return err
+			}
+			records[at] = record
+			tx.Put(at, &engine.Record{Index: record.Index})
+		}
+		return nil
+	})
+	act()
+	y.CommitDirectly(func(tx *state.Tx) error {
+		for at, record := range records {
+			tx.Put(at, record)
+		}
+		return nil
+	})
 }
 
 // withApproval repeats a request after the auditor has approved it.

@@ -26,6 +26,10 @@ func configOf(a *conclavev1.App) reference.Place {
 func (r *request) checkVariables(f *findings, a *conclavev1.App, inUse bool) error {
 	const check, fails = "variables", "`conclave run` would not start"
 	q, before := r.variables.For(r.call), len(*f)
+	if r.variables.IsWithheld(r.tx.View, r.call.Now, configOf(a)) {
+		f.add(check, failed, "%s: its variables, or a secret that they use, require approval; see `conclave approval requirements`", fails)
+		return nil
+	}
 	names, err := q.Names(configOf(a))
 	if fault.Is(err, fault.NotFound) { // the directory's check reports it
 		return nil

@@ -25,7 +25,7 @@ func (t *secretTx) generateRandom(s *conclavev1.RotationSchedule) (*conclavev1.V
 		return nil, fault.New(fault.Precondition, "%s has the custom metadata issued_by=elsewhere, and its issuer would not know a random value; use a script, or remove that key", t.Path)
 	case issuedForm.Match(old):
 		return nil, fault.New(fault.Precondition, "%s has the format of a key that another system issues, and that system would reject a random one; "+
-			"store a new key from its issuer with 'conclave env set', or rotate it with a script", s.Name)
+			"rotate it with a script, or store a new key from its issuer; see 'conclave env set --help'", s.Name)
 	case fields[s.Field] == "":
 		return nil, fault.New(fault.Precondition, "random keeps the length and encoding of a value, which must be one key of 16 to 1000 characters; store such a key first")
 	case s.PreviousField == "":

@@ -36,7 +36,7 @@ func (s *Store) CheckRevived(tx *state.Tx, now time.Time) error {
 			return err
 		} else if version != 0 {
 			return fault.New(fault.Precondition, "version %d of %s is revoked: a worker has seen its issuer reject that value; "+
-				"keep the current value, or replace it with 'conclave env rotate'", version, after.item.Path)
+				"keep the current value, or replace it; see 'conclave env rotate --help'", version, after.item.Path)
 		}
 	}
 	return nil

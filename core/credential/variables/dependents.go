@@ -122,6 +122,8 @@ func (q *Query) disclose(all []referrer, selects func(config reference.Place, d 
 	return visible, hidden
 }
 
+func anyDependent(reference.Place, *conclavev1.Dependent) bool { return true }
+
 // targetAt returns the secret with a record, if a reference could name it.
 func (s *Store) targetAt(v *state.View, record string) (p reference.Place, ok bool) {
 	if p, ok := s.roleAt(v, record); ok {
@@ -161,7 +163,7 @@ func (s *Store) DependentsAt(call *engine.Call, record string) (visible []*concl
 	}
 	all, err := q.referrers(p)
 	all = append(all, s.Exempt(q.Tx.View.Begin(false), q.Now, guard.Bookkeeping).adopters(p)...)
-	visible, hidden = q.disclose(all, func(reference.Place, *conclavev1.Dependent) bool { return true })
+	visible, hidden = q.disclose(all, anyDependent)
 	return visible, hidden, err
 }
 

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -26,12 +27,15 @@ const maxNamedBytes = 1 << 10
 // outcomes, so it covers every route.
 func (s *Store) CheckNeeded(tx *state.Tx, now time.Time, by access.Actor, remote string) error {
 	var c *comparison // most writes need none
-	for key := range tx.Written() {
+	for key, record := range tx.Written() {
 		p, isTarget := s.targetAt(tx.View, key.Path)
-		if !isTarget && key.Path != mount.TablePath {
+		isRequirement := record != nil && strings.HasPrefix(key.Path, required.Prefix)
+		if !isTarget && !isRequirement && key.Path != mount.TablePath {
 			continue
 		}
-		if key.Namespace != tx.View.Namespace() || tx.View.RevisionOf(key.Path) == 0 {
+		// Only a new requirement, or a change of another record, can take something away.
+		isNew := tx.View.RevisionOf(key.Path) == 0
+		if key.Namespace != tx.View.Namespace() || isNew != isRequirement {
 			continue
 		}
 		if c == nil {
@@ -40,9 +44,12 @@ func (s *Store) CheckNeeded(tx *state.Tx, now time.Time, by access.Actor, remote
 			c = &comparison{s.Exempt(reads, now, guard.Bookkeeping), s.Exempt(tx, now, guard.Bookkeeping), s.As(reads, now, caller, from, remote)}
 		}
 		var err error
-		if isTarget {
+		switch {
+		case isTarget:
 			err = c.checkTarget(p)
-		} else {
+		case isRequirement:
+			err = c.checkRequirement(key.Path)
+		default:
 			err = c.checkMounts()
 		}
 		if err != nil {
@@ -173,7 +180,7 @@ func referrerWith(config reference.Place, variables []reference.Variable, select
 
 // rejection returns nil if no referrer has a variable.
 func (c *comparison) rejection(needed string, all []referrer) error {
-	visible, hidden := c.caller.disclose(all, func(reference.Place, *conclavev1.Dependent) bool { return true })
+	visible, hidden := c.caller.disclose(all, anyDependent)
 	if len(visible)+hidden == 0 {
 		return nil
 	}

@@ -24,8 +24,9 @@ func approvalRequire() *cobra.Command {
 	c := &cobra.Command{
 		Use: "require PATH", Short: "Require approval for a secret, a directory or a mount", Args: cli.Positional("PATH"), ValidArgsFunction: cli.CompletePath,
 		Long: `Require approval for a secret, a directory or a mount, whichever policy grants
-access. Such a secret cannot be shared, watched, synced or delivered by the
-agent. Changing or lifting the requirement needs the same approval.
+access. Such a secret cannot be shared, watched, synced or delivered to a
+program, so this fails if a service with a token or another identity needs it.
+Changing or lifting the requirement needs the same approval.
 
 With --protect, overwriting, deleting and destroying need approval too. With that
 flag, omitted settings keep their values; without it, they get their defaults.`,
