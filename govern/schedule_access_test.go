@@ -36,6 +36,40 @@ func TestScheduleWidensNoAccess(t *testing.T) {
 	})
 }
 
+func TestScheduledValueInheritsADeny(t *testing.T) {
+	withSchedule(t, func(s proofStage) {
+		const value, other = "secret/data/web/shop/prod/API_KEY", "secret/data/web/shop/prod/other"
+		const refer = `{"grant": true, "set": [{"name": "KEY", "reference": true, "value": "${` + scheduledKey + `#value}"}]}`
+		s.put("secret/web/shop/prod/other", fresh)
+		s.Write("sys/apps/web/mail/prod", `{"identity": "approle"}`)
+		s.Policy("no-shop", `path "secret/data/web/shop/prod/config" { capabilities = ["deny"] }`)
+		s.Policy("importer", `path "secret/history/*" { capabilities = ["create", "update"] }`)
+		token := s.NamedToken("erin", "team.web.prod.admin", "importer", "no-shop").Token
+		erin := s.By(token)
+		erin.Rejects(engine.Write, "sys/variables/web/mail/prod", refer, "denied")
+		s.Write("sys/variables/web/mail/prod", refer)
+		erin.Rejects(engine.Write, "sys/apps/web/mail/prod/tokens", `{"name": "mine"}`, "more access than you")
+
+		if s.work(s.worker(), true) == 0 {
+			t.Error("the worker has taken no step")
+		}
+		for _, stopped := range []bool{false, true} {
+			if stopped {
+				s.Op(engine.Delete, shopSchedule, "")
+			}
+			erin.Op(engine.Read, other, "")
+			erin.Rejects(engine.Read, value, "", "denies everything")
+			erin.Rejects(engine.Write, value, `{"data": {"value": "mine"}}`, "denies everything")
+			erin.Rejects(engine.Write, "secret/history/web/shop/prod/API_KEY", `{}`, "denies everything")
+			s.says(erin.Op(engine.Write, "sys/capabilities-self", `{"paths": ["`+value+`"]}`), "deny", "!read")
+		}
+
+		// A reference stays an exception to a deny that matches both paths.
+		s.Policy("no-shop", `path "secret/*" { capabilities = ["deny"] }`)
+		s.By(s.NamedToken("mail", "app.web.mail.prod", "no-shop").Token).Op(engine.Read, value, "")
+	})
+}
+
 func TestScheduleKeepsTheMaximumAgeOfTheConfig(t *testing.T) {
 	withSchedule(t, func(s proofStage) {
 		s.work(s.worker(), true)

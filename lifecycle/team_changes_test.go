@@ -66,6 +66,26 @@ func TestChangeOfRoleKeepsLimits(t *testing.T) {
 	operator.hasRoles("carl", "dev viewer")
 }
 
+// A contractor's second environment had no limits.
+func TestFurtherEnvironmentNeedsLimits(t *testing.T) {
+	t.Parallel()
+	_, lead := setUpTeams(t, nil)
+	const carl = `{"member": "carl", "role": "developer", "environments": `
+	lead.write(addLimited, carl+`"dev", "ttl_seconds": 3600}`)
+	for _, environments := range []string{`"prod"}`, `"dev,prod"}`} {
+		lead.rejects(add, carl+environments, "has only limited roles")
+	}
+	lead.hasRoles("carl", "dev developer 1h0m0s")
+	lead.write(addLimited, carl+`"prod", "ttl_seconds": 3600}`)
+	lead.write(add, carl+`"dev,prod"}`)
+	lead.hasRoles("carl", "dev developer 1h0m0s", "prod developer 1h0m0s")
+
+	const ann = `{"member": "ann", "role": "developer", "environments": "dev"`
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev"}`)
+	lead.write(addLimited, ann+`, "ttl_seconds": 3600}`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "prod"}`)
+}
+
 // A developer who was changed to a viewer with an expiry stayed a developer.
 func TestLimitedRoleReplacesAWiderOne(t *testing.T) {
 	t.Parallel()

@@ -275,6 +275,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'audit search', 'audit checkpoint', 'policy unused' | A node did not respond. |
 | 'policy what-if' | A request would be denied, or a node did not respond. |
 | 'scan' | The scan is incomplete, and '--allow-incomplete' is not set. |
+| 'env find' | An environment that your policies let you search was skipped, and '--allow-incomplete' is not set. |
 | 'import' from another store | Some items cannot be imported, and '--allow-incomplete' is not set. |
 | 'operator snapshot export' | Keys, namespaces or unknown records are left out, and '--allow-incomplete' is not set. |
 | 'breakglass drill' | An objective was missed. |

@@ -1,12 +1,14 @@
 package mount
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -83,9 +85,10 @@ type Question struct {
 	Own, Other policy.Question
 }
 
-// Question applies sudo, environments, the letter case of roles, aliases and Impact.StandsFor to a
-// request; see docs/internals/design/access.md#authorization-questions. Environments replaces the
-// lookup for a caller that knows the input, and may be nil.
+// Question applies sudo, environments, the letter case of roles, aliases, Impact.StandsFor and the
+// denies of scheduled values to a request; see
+// docs/internals/design/access.md#authorization-questions. Environments replaces the lookup for a
+// caller that knows the input, and may be nil.
 func (s *Router) Question(acl *policy.ACL, r Request, environments func() ([]string, error)) (_ Question, err error) {
 	route := r.Target.Route
 	if route == nil {
@@ -152,8 +155,32 @@ func (s *Router) choosePath(acl *policy.ACL, r Request) Question {
 			q.Question = *controlled
 		}
 	}
+	if acl.HasDeny() {
+		q.Path = cmp.Or(r.deniedOrigin(acl), q.Path)
+	}
 	q.Approvable = r.Approvable
 	return q
+}
+
+// deniedOrigin returns the request's path for the variables that a schedule has moved its secret
+// out of, if a deny there applies. Otherwise it returns "".
+func (r Request) deniedOrigin(acl *policy.ACL) string {
+	t := r.Target
+	if t.Route == nil || t.Mount.Engine.Type != "kv" || t.Route.Verb.Lists() {
+		return ""
+	}
+	config := required.MovedFrom(r.View, t.Mount.Prefix, t.Rest)
+	if config == "" {
+		return ""
+	}
+	for _, path := range [...]string{r.Path, t.StandsFor(r.Path)} {
+		own, origin := r.Question, r.Question
+		own.Path, origin.Path = path, strings.TrimSuffix(path, t.Rest)+config
+		if path != "" && acl.InheritsDeny(&own, &origin) {
+			return origin.Path
+		}
+	}
+	return ""
 }
 
 // withAlias chooses between the question about the route's own verb and path, and that of an alias.

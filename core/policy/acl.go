@@ -14,6 +14,7 @@ type ACL struct {
 	// controlled says that some rules have a control_group.
 	controlled bool
 	imported   bool
+	denying    bool
 	// places has every path with rules, for explanations and lists.
 	places []*place
 	// ordinary has the rules that are not grants of team roles. It decides wherever one of its
@@ -90,6 +91,7 @@ func (a *ACL) addAt(p *place, r *Rule) {
 	a.pinned = a.pinned || r.Environments != nil
 	a.imported = a.imported || r.imported
 	a.controlled = a.controlled || r.Controlled()
+	a.denying = a.denying || r.Capabilities&Deny != 0
 	p.add(r)
 }
 

@@ -82,3 +82,13 @@ func (a *ACL) Excepts(own, other *Question) bool {
 	otherRule, _ := a.find(other, 0)
 	return ownRule != otherRule && otherRule.matches(own)
 }
+
+// HasDeny reports whether any rule is a deny.
+func (a *ACL) HasDeny() bool { return a.denying }
+
+// InheritsDeny reports whether a deny for the origin of a value applies to own, which asks about
+// its present path. A deny that matches both paths is left to the usual precedence.
+func (a *ACL) InheritsDeny(own, origin *Question) bool {
+	rule, allows := a.find(origin, 0)
+	return allows&Deny != 0 && !rule.matches(own)
+}

@@ -19,6 +19,7 @@ var memberSteps = []grantsStep{
 	{"promote with an expiry", (*grantsYear).promoteWithExpiry},
 	{"leave as the last admin", (*grantsYear).leaveAsLastAdmin},
 	{"deny production", (*grantsYear).deny},
+	{"deny variables after a schedule", (*grantsYear).denyScheduled},
 	{"share a secret", (*grantsYear).shareSecret},
 }
 
@@ -169,8 +170,8 @@ func (y *grantsYear) leaveAsLastAdmin() {
 func (y *grantsYear) deny() {
 	_, entity := y.By("").Login("staff", `{"name": "`+y.who+`"}`)
 	for _, service := range []string{"", pick(y.year, services)} {
-		y.hire(grant{environment: "prod", role: developer, service: service})
-		y.give(lead, grant{who: y.who, environment: "dev", role: developer})
+		y.hire(grant{environment: "dev", role: developer})
+		y.give(lead, grant{who: y.who, environment: "prod", role: developer, service: service})
 		y.Write("identity/entity/id/"+entity, `{"policies": [%q]}`, denyProduction)
 		y.denied[y.who] = true
 		y.compareAccess(y.who)
@@ -180,6 +181,26 @@ func (y *grantsYear) deny() {
 	}
 	program := y.Token(&conclavev1.CreateTokenRequest{Policies: []string{"app.web.orders.prod", denyProduction}})
 	y.expect(y.Served(program.Token, "web/orders/prod/config"), "a broad deny keeps a service from its own variables")
+}
+
+// denyScheduled denies only the path of the variables that a value has left. A share of the value
+// must not help.
+func (y *grantsYear) denyScheduled() {
+	v := y.schedule(y.assign(lead, pick(y.year, y.apps), y.newName("KEY"), y.key()))
+	_, entity := y.By("").Login("staff", `{"name": "`+y.who+`"}`)
+	y.Policy("no-variables", `path "secret/data/`+v.app.path+`" { capabilities = ["deny"] }`)
+	y.hire(grant{environment: v.app.environment(), role: developer})
+	y.Write("identity/entity/id/"+entity, `{"policies": ["no-variables"]}`)
+	y.deniedVariables[y.who] = v.app
+	y.compareAccess(y.who)
+	y.dismiss(y.who)
+	_, _, err := y.sdk(lead).Share(y.Context(), "secret/"+v.source.path, y.who, time.Hour)
+	if y.attempt("sharing a denied value", mayFail, err) {
+		y.shares = append(y.shares, share{y.who, v.source, len(v.source.versions), y.now().Add(time.Hour)})
+	}
+	y.compareAccess(y.who)
+	y.Write("identity/entity/id/"+entity, `{"policies": []}`)
+	delete(y.deniedVariables, y.who)
 }
 
 // shareSecret shares a secret that has lost a field, and variables with a reference.

@@ -3,6 +3,7 @@
 package teamyear
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -50,6 +51,8 @@ type grants struct {
 	shares []share
 	// denied are the people with the policy denyProduction.
 	denied map[string]bool
+	// deniedVariables has the variables that a policy denies a person.
+	deniedVariables map[string]*secret
 	// guarded are the secrets that require approval.
 	guarded map[*secret]bool
 	// scheduledIn has the variables that each scheduled value came from.
@@ -61,7 +64,7 @@ type grants struct {
 func newGrants(clock func() time.Time) grants {
 	return grants{
 		clock: clock, denied: map[string]bool{}, guarded: map[*secret]bool{}, scheduledIn: map[*secret]*secret{},
-		declared: map[string]bool{}, secretlyNamed: map[string]bool{},
+		declared: map[string]bool{}, secretlyNamed: map[string]bool{}, deniedVariables: map[string]*secret{},
 	}
 }
 
@@ -92,8 +95,8 @@ func (m *grants) obstacle(who string, needed role, s *secret, users []variable) 
 
 // restriction returns what overrides a role or a share, or "".
 func (m *grants) restriction(who string, s *secret) string {
-	switch {
-	case m.denied[who] && s.environment() == "prod":
+	switch variables := m.deniedVariables[who]; {
+	case m.denied[who] && s.environment() == "prod", variables == cmp.Or(m.scheduledIn[s], s):
 		return deniedByPolicy
 	case m.isGuarded(s):
 		return needsApproval
@@ -111,6 +114,11 @@ func (m *grants) rolesOf(who, environment string) []grant {
 	return slices.DeleteFunc(slices.Clone(m.roles), func(g grant) bool { return g.who != who || g.environment != environment })
 }
 
+func (m *grants) hasOnlyLimitedRoles(who string) bool {
+	held := slices.DeleteFunc(slices.Clone(m.roles), func(g grant) bool { return g.who != who })
+	return len(held) > 0 && !slices.ContainsFunc(held, func(g grant) bool { return !g.isLimited() })
+}
+
 func (m *grants) setRoles(who, environment string, roles ...grant) {
 	m.roles = append(slices.DeleteFunc(m.roles, func(g grant) bool { return g.who == who && g.environment == environment }), roles...)
 }
@@ -119,6 +127,9 @@ func (m *grants) setRoles(who, environment string, roles ...grant) {
 // omitted limit stays, and a role that would make the new one pointless is replaced.
 func (m *grants) afterAdding(asked grant) (after []grant, want verdict) {
 	held := m.rolesOf(asked.who, asked.environment)
+	if len(held) == 0 && !asked.isLimited() && m.hasOnlyLimitedRoles(asked.who) {
+		return []grant{asked}, mustFail
+	}
 	if slices.ContainsFunc(held, func(g grant) bool { return m.hasExpired(g.expires) }) {
 		want = mayFail
 	}

@@ -175,11 +175,23 @@ func (r *request) permitGrants(a *conclavev1.App, grants []*peerv1.AppGrant) err
 		}
 		if covers, _ := by.ACL.Covers(p, r.call.Now); !covers && g.Kind != "" {
 			return denied("the app would have more access than you; 'conclave team create %s --short-lived' gives developers these rules: %s", a.Owner, strings.Join(strings.Fields(grantRules(a, "", g)), " "))
-		} else if !covers {
+		} else if !covers || r.isDenied(g) {
 			return denied("the app would have more access than you; you need read on %s", strings.TrimSuffix(g.Path+" and "+g.MetadataPath, " and "))
 		}
 	}
 	return cutoff.AdmitDelegation(by)
+}
+
+// isDenied also finds the deny that a scheduled value inherits, which no comparison of rules shows.
+func (r *request) isDenied(g *peerv1.AppGrant) bool {
+	acl := access.CallerOf(r.ctx).ACL
+	if g.Kind != "" || !acl.HasDeny() {
+		return false
+	}
+	read := r.mounts.Request(r.tx.View, access.CalledBy(r.ctx).From, g.Path, policy.Read, r.call.Now)
+	read.Environments = []string{} // a deny applies to all
+	q, err := r.mounts.Question(acl, read, nil)
+	return err != nil || acl.Decide(&q.Question).Reason == policy.Denied
 }
 
 func rule(path, capabilities, environment string) string {

@@ -39,6 +39,11 @@ func (s *Store) addMember(ctx context.Context, call *engine.Call, in *conclavev1
 	if err != nil {
 		return nil, err
 	}
+	if !declared {
+		if err := r.checkStaysLimited(t, m, environments); err != nil {
+			return nil, err
+		}
+	}
 	p := r.newReport(m, t, environments)
 	for _, environment := range environments {
 		if err := p.changeRole(environment, in.Role, declared); err != nil {
@@ -55,6 +60,29 @@ func (s *Store) addMember(ctx context.Context, call *engine.Call, in *conclavev1
 		err = cmp.Or(p.revokeEnrollmentTokens(), p.withdrawIssued(), p.noteAppCredentials())
 	}
 	return p.MemberReport, cmp.Or(err, p.audit())
+}
+
+// checkStaysLimited rejects a further environment for a member whose roles in the team are all
+// limited, because there are no limits to keep there. A role through a group counts.
+func (r *request) checkStaysLimited(t *team, m *member, environments []string) error {
+	policies := r.policiesOf(m)
+	var limited []role
+	for _, x := range t.roles(t.Environments...) {
+		switch {
+		case x.Limited() && r.has(m, x):
+			limited = append(limited, x)
+		case !x.Limited() && slices.Contains(policies, x.name):
+			return nil
+		}
+	}
+	for _, environment := range environments {
+		if len(limited) > 0 && !slices.ContainsFunc(limited, func(x role) bool { return x.environment == environment }) {
+			return fault.New(fault.Precondition, "%s has only limited roles, such as %s in %s, and would get a permanent one for all services in %s; "+
+				"specify its limits with --service and --ttl, or first remove the limited roles with 'conclave team remove'",
+				m.name, limited[0].level, limited[0].environment+limited[0].Suffix(), environment)
+		}
+	}
+	return nil
 }
 
 // changeRole keeps the limits of a member who has only a limited role. A declared role and an admin

@@ -55,7 +55,7 @@ func findCommand() *cobra.Command {
 	}
 	project.AddPluralFlags(c)
 	c.Flag("service").Usage, c.Flag("env").Usage = "search only the service `TEAM/NAME`", "search only the environment with this `name`; can be repeated"
-	return c
+	return cli.WithAllowIncomplete(c, "exit with code 0 although an environment was not searched")
 }
 
 func find(c *cobra.Command, args []string) error {
@@ -72,6 +72,7 @@ func find(c *cobra.Command, args []string) error {
 		return !c.Flag(flag).Changed || slices.Contains(strings.Split(c.Flag(flag).Value.String(), ","), name)
 	}
 	found, table := []map[string]string{}, cli.NewTable("NAME", "SERVICE", "ENVIRONMENT")
+	skipped := 0
 	for _, s := range all {
 		service := s.Owner + "/" + s.Name
 		for _, e := range s.Environments {
@@ -80,6 +81,9 @@ func find(c *cobra.Command, args []string) error {
 			}
 			if e.Unknown != "" {
 				cli.Warn(c, fmt.Sprintf("%s (%s) was not searched: %s", service, e.Name, e.Unknown))
+				if e.Version > 0 { // the server reports it only to those whose policies allow the search
+					skipped++
+				}
 			}
 			for _, v := range e.Variables {
 				if !dotenv.Matches(pattern, strings.ToUpper(v.Name)) {
@@ -90,5 +94,8 @@ func find(c *cobra.Command, args []string) error {
 			}
 		}
 	}
-	return cli.Show(c, found, table.Or(cli.Line("No variables found.")))
+	if err := cli.Show(c, found, table.Or(cli.Line("No variables found."))); err != nil || skipped == 0 {
+		return err
+	}
+	return cli.Incomplete(c, "the search omits %s", cli.Plural(skipped, "environment"))
 }

@@ -32,7 +32,8 @@ and shares them, and manages services, service tokens and members.
 
 --service and --ttl limit the role of a viewer or developer. A limited role
 replaces an equal or higher role for all services, and adds to a lower one.
-Without these flags, a change of role keeps the member's limits.`,
+Without these flags, a change of role keeps the member's limits in each
+environment. A member with only limited roles needs them for a further one.`,
 		Example: "  conclave team add web bob --role developer --env dev --env staging\n  conclave team add web ldap:engineering --group --role viewer --env dev\n" +
 			"  conclave team add web carl --role developer --env dev --service orders --ttl 14d\n  conclave team add web sam --role developer --env dev --invite",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
