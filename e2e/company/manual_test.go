@@ -70,6 +70,8 @@ func TestTeamPolicies(t *testing.T) {
 	for _, args := range slices.Concat(everyday(foreign), management(foreign)) {
 		if slices.Contains(args, "list") {
 			args = []string{"kv", "list", "secret/payments-eu"}
+		} else if slices.Contains(args, "put") { // it asks a writer who cannot see what it removes
+			args = append(slices.Clip(args), "--yes")
 		}
 		c.Lead.Denied(args...)
 	}
