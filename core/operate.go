@@ -239,14 +239,13 @@ func (c *call) handle(ctx context.Context, a *attempt, t mount.Target, call *eng
 	if err != nil {
 		return nil, err
 	}
-	run := func(input proto.Message) (proto.Message, error) { return t.Route.Handle(ctx, call, input) }
-	out, err := run(input)
-	if err != nil && fault.Is(err, fault.Invalid) { // KV rejects a field with the name of a reference
-		if literals := c.withoutResolved(a, t, input); literals != nil {
-			call.Warnings = nil
-			out, err = run(literals)
-		}
+	literals, err := c.withoutResolved(a, t, input)
+	if err != nil {
+		return nil, err
+	} else if literals != nil {
+		input = literals
 	}
+	out, err := t.Route.Handle(ctx, call, input)
 	token.Typed(call.Login, t.Mount.Config)
 	awssession.ConfineLogin(c.request.Edge, call.Login)
 	switch {

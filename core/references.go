@@ -20,7 +20,7 @@ import (
 // This file serves the clients that know no references. See
 // docs/internals/design/secrets.md#references-for-vault-clients.
 
-// resolveReferences adds the values of its references to the response of a KV read.
+// resolveReferences adds the values of its references and shared sets to the response of a KV read.
 func (c *call) resolveReferences(ctx context.Context, a *attempt, op *Op, out proto.Message) error {
 	stored, _ := out.(*conclavev1.GetResponse)
 	if len(stored.GetReferences()) == 0 {
@@ -32,7 +32,7 @@ func (c *call) resolveReferences(ctx context.Context, a *attempt, op *Op, out pr
 		if v.Err != nil {
 			return unresolved(v.Err)
 		}
-		if v.Reference {
+		if v.Reference || v.Set != "" {
 			values[v.Name] = v.Value
 		}
 	}
@@ -79,29 +79,38 @@ func (c *call) readTarget(ctx context.Context, a *attempt, op *Op, p reference.P
 }
 
 // withoutResolved returns a write without the fields that repeat what a read has resolved, or nil
-// if it has none. It compares only what the caller can read.
-func (c *call) withoutResolved(a *attempt, t mount.Target, input proto.Message) proto.Message {
+// if it has none. It compares only what the caller can read. Another value for the variable of a
+// shared set is an error, because it can be an outdated one that would override the set.
+func (c *call) withoutResolved(a *attempt, t mount.Target, input proto.Message) (proto.Message, error) {
 	put, ok := input.(*conclavev1.PutRequest)
 	if !ok || path.Base(t.Rest) != reference.Config {
-		return nil
+		return nil, nil
 	}
 	q := c.core.variables.As(a.tx, a.now, c.identity, a.from, c.request.Remote)
 	content, err := q.Content(c.secretAt(a, t))
-	if err != nil {
-		return nil
+	if err != nil || len(content.References) == 0 {
+		return nil, nil
 	}
 	given, repeated := dotenv.Fields(put.Value.GetObject()), map[string]any{}
 	for _, v := range q.Resolve(c.secretAt(a, t), content) {
-		isResolved := v.Reference && v.Set == "" && v.Err == nil && !v.Issued()
-		if text, has := given[v.Name]; isResolved && has && text == v.Value {
+		text, has := given[v.Name]
+		if !has || v.Err != nil || v.Issued() {
+			continue
+		}
+		isInherited := v.Set != "" && c.request.overVaultAPI()
+		isOwnReference := v.Set == "" && v.Reference
+		switch {
+		case text == v.Value && (isInherited || isOwnReference):
 			repeated[v.Name] = nil
+		case isInherited:
+			return nil, fault.New(fault.Invalid, "%s comes from the shared set %s, and has another value there; to override it, use a patch, or see 'conclave env set --help'", v.Name, v.Set)
 		}
 	}
 	removal, err := plainjson.Marshal(repeated)
 	if err != nil || len(repeated) == 0 || object.Check(put.Value.GetObject()) != nil {
-		return nil
+		return nil, nil
 	}
 	put = proto.CloneOf(put)
 	put.Value.Kind = &conclavev1.Value_Object{Object: object.Merge(put.Value.GetObject(), removal)}
-	return put
+	return put, nil
 }

@@ -79,10 +79,9 @@ func TestIncludersFollowTheTargetsOfASet(t *testing.T) {
 		t.Errorf("the app reads the target before: %v, with the reference: %v, and afterward: %v", before, during, readsTarget())
 	}
 	r := s.Request(engine.Read, config, new(conclavev1.GetRequest))
-	for _, r.Edge = range []string{"http", "aws"} {
-		_, err := s.Do(r)
-		s.expect(err, "include the shared set web/common")
-	}
+	r.Edge = "aws"
+	_, err := s.Do(r)
+	s.expect(err, "include the shared set web/common")
 }
 
 func TestAScheduleKeepsTheOverridesOfAService(t *testing.T) {

@@ -111,3 +111,25 @@ func TestWritingBackAReadKeepsItsReferences(t *testing.T) {
 	s.expect(s.mustReadOverHTTP(config), "canary-text:rotated")
 	s.Rejects(engine.Write, config, read, "URL is a reference")
 }
+
+// Including a set made every read of a working Vault client fail.
+func TestVaultClientsGetSharedSets(t *testing.T) {
+	s := newServiceWithSets(t)
+	s.Write(dev, `{"include": "web/common", "grant": true}`)
+	app := service{s.By(s.Token(&conclavev1.CreateTokenRequest{DisplayName: "program", Policies: []string{"app.web.orders.dev"}}).Token)}
+	read := app.mustReadOverHTTP(config)
+	s.expect(read, `"HOST":"common"`, `"URL":"http://common"`, `"PORT":"1"`, `!"port"`, "!web/common")
+	s.expect(s.Readers("secret/data/web/common/dev/config"), "program 1")
+	service{s.By(s.with("own", `path "secret/data/web/orders/*" { capabilities = ["read"] }`))}.failsOverHTTP(config, 0, fault.Denied, "web/common")
+
+	writeBack := func() error {
+		r := s.Request(engine.Write, config, &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte(read)}}})
+		r.Edge = "http"
+		_, err := s.Do(r)
+		return err
+	}
+	s.expect(writeBack(), "<nil>")
+	s.Write(commonSet, `{"set": [{"name": "HOST", "value": "moved"}]}`)
+	s.expect(writeBack(), "HOST comes from the shared set web/common")
+	s.expect(app.mustReadOverHTTP(config), `"HOST":"moved"`, `"URL":"http://moved"`)
+}

@@ -69,14 +69,14 @@ func namesOf(references []*conclavev1.Reference) string {
 const useResolver = "use 'conclave run', the agent or the Go SDK"
 
 // checkResolvable rejects the read of a version that core cannot complete for a Vault client. A
-// client that writes back an inherited variable, or a reference that was removed since, would store
-// a copy.
+// client that writes back a variable that a preview inherits, or a reference that was removed
+// since, would store a copy.
 func checkResolvable(call *engine.Call, out *conclavev1.GetResponse) error {
 	if out.PreviewOf != nil {
 		return fault.New(fault.Precondition, "a preview inherits variables, which this API cannot deliver; %s", useResolver)
 	}
-	if sets := reference.Inclusions(out.References); sets != nil {
-		return fault.New(fault.Precondition, "these variables include the shared set %s, which this API cannot deliver; %s", namesOf(sets), useResolver)
+	if err := checkNoSets(out); err != nil && !call.VaultAPI {
+		return err
 	}
 	var s secret
 	if index, err := load(call, &s); err != nil || index.Version == out.Version.Version {
@@ -92,6 +92,13 @@ func checkResolvable(call *engine.Call, out *conclavev1.GetResponse) error {
 		return fault.New(fault.Precondition, "version %d has references that were removed since: %s; to restore them, see 'conclave env rollback --help'", out.Version.Version, namesOf(removed))
 	}
 	return err
+}
+
+func checkNoSets(out *conclavev1.GetResponse) error {
+	if sets := reference.Inclusions(out.References); sets != nil {
+		return fault.New(fault.Precondition, "these variables include the shared set %s, which this request cannot deliver; %s", namesOf(sets), useResolver)
+	}
+	return nil
 }
 
 // literalValue returns a version for the AWS API. Its clients cache a value by the version's ID,

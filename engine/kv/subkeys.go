@@ -25,6 +25,9 @@ func subkeys(ctx context.Context, call *engine.Call, in *conclavev1.SubkeysReque
 		return nil, errDamaged
 	}
 	if call.ForeignAPI { // its read has them as fields
+		if err := checkNoSets(r); err != nil {
+			return nil, err
+		}
 		references, _ := reference.Split(r.References)
 		for _, x := range references {
 			fields[x.Name] = nil
