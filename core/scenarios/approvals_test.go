@@ -179,9 +179,10 @@ func probeSchedule(t *testing.T) {
 func probeSetup(t *testing.T) {
 	const schedule = "sys/apps/web/orders/prod/rotations/URL"
 	s := scenario.New(t).Unseal()
-	s.Write("sys/apps/web/orders/prod", `{"identity": "cert"}`)
+	s.Write("sys/services/web/orders", `{}`)
+	s.Write("sys/apps/web/rotator/prod", `{"identity": "cert"}`)
 	s.Write("sys/variables/web/orders/prod", `{"set": [{"name": "URL", "value": %q}]}`, "postgres://shop:"+rand.Text()+"@db/shop")
-	s.Write(schedule+"/schedule", `{}`)
+	s.Write(schedule+"/schedule", `{"worker": "web/rotator"}`)
 	s.Write(schedule+"/setup", `{}`)
 	s.RequireApproval("secret/web/orders/prod/URL")
 	s.Rejects(engine.Write, schedule+"/setup", `{}`, "approval")

@@ -80,7 +80,7 @@ func TestARemovedReferenceIsRestored(t *testing.T) {
 	s.env("set", "--yes", "--ref", "POOL=${secret/web/shared/prod/pool#size}")
 	p := s.run("--", "sh", "-c", worker)
 	s.awaitPrograms(1)
-	s.expect(2, "runs with its previous values again", envArgs("set", "POOL=abc", "--wait")...)
+	s.expect(2, "runs with its previous values again", envArgs("set", "POOL=abc", "--wait", "--yes")...)
 	if got := p.starts(); got != "15 abc 15" {
 		t.Errorf("the program started with %s", got)
 	}
