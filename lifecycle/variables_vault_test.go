@@ -42,7 +42,7 @@ func (s service) failsOverHTTP(path string, version uint32, kind fault.Kind, par
 func TestVaultClientsGetReferences(t *testing.T) {
 	s := newService(t)
 	app := service{s.By(s.Token(&conclavev1.CreateTokenRequest{DisplayName: "program", Policies: []string{"app.web.orders.dev"}}).Token)}
-	const key = "3b1f6c0e9a7d42e58c14f0b2a6d97e31"
+	key := strings.Repeat("0123456789abcdef", 2)
 	s.store(dev, "SESSION_KEY", key)
 	s.Write("sys/apps/web/orders/dev/rotations/SESSION_KEY/schedule", `{"rotator": "random", "every": "30d"}`)
 	s.Write(dev, setURL)

@@ -23,7 +23,8 @@ func mustContain(t *testing.T, page string, texts ...string) {
 }
 
 func TestAWSPages(t *testing.T) {
-	t.Parallel()
+	// It is not parallel, because the node shares this process with the other tests. If they delay
+	// it, the CLI repeats a rotation, which is rejected while the first one runs.
 	for page, config := range map[string]string{"access/aws.md": "write auth/aws/config/client", "secrets/aws.md": "write aws/config/root"} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
