@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/clienttest"
@@ -20,20 +22,20 @@ import (
 	"github.com/conclave-secrets/conclave/transport/status"
 )
 
-// localOf connects to a node's own socket.
-func localOf(t *testing.T, dir string) conclavev1.LocalClient {
+// socketOf connects to a node's own socket.
+func socketOf(t *testing.T, dir string) *grpc.ClientConn {
 	t.Helper()
 	conn, err := socket.Client(filepath.Join(dir, server.LocalSocket))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return conclavev1.NewLocalClient(conn)
+	return conn
 }
 
 func requestRestart(t *testing.T, dir string) error {
 	t.Helper()
-	_, err := localOf(t, dir).RequestRestart(t.Context(), new(conclavev1.RequestRestartRequest))
+	_, err := conclavev1.NewLocalClient(socketOf(t, dir)).RequestRestart(t.Context(), new(conclavev1.RequestRestartRequest))
 	return status.Fault(err)
 }
 
@@ -76,7 +78,8 @@ func TestNodesRestartOneAtATime(t *testing.T) {
 	node := func(i int) string { return filepath.Join(dir, []string{"n1", "n2", "n3"}[i]) }
 	leader := func() string {
 		t.Helper()
-		s, err := clienttest.Connect(t, c.Config).Sys().Status(t.Context(), new(conclavev1.StatusRequest))
+		// The third node can learn of a new leader later than the node that has handed over.
+		s, err := conclavev1.NewSysClient(socketOf(t, node(0))).Status(t.Context(), new(conclavev1.StatusRequest))
 		if err != nil {
 			t.Fatal(err)
 		}
