@@ -8,6 +8,8 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
+	"github.com/conclave-secrets/conclave/core/iam/token"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -37,6 +39,19 @@ func (c *call) login(a *attempt, op *Op, call *engine.Call) (proto.Message, erro
 		return &conclavev1.LoginResponse{MfaRequirement: required, Type: "service"}, nil
 	}
 	return c.core.tokens.Login(a.tx, m, call, record)
+}
+
+// releaseAliases removes the alias of a user that a request has deleted, and records the team roles
+// that end with it.
+func (c *call) releaseAliases(a *attempt, m *mount.Mount, call *engine.Call) error {
+	if !m.Method {
+		return nil
+	}
+	released, err := c.core.identities.ReleaseAliases(call, m, func(record string) uint64 { return token.EndedAt(a.tx.View, record) })
+	if !released {
+		return err
+	}
+	return c.core.people().JournalMembers(a.tx, a.now, c.identity.Author())
 }
 
 var _ engine.LoginGate = (*attempt)(nil)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"strings"
@@ -202,7 +203,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 	follows := call.Lease != nil || call.Intent != nil
 	isChange := op.Verb.Changes() && a.tx.Changed()
 	if err == nil && isChange && call.Login == nil {
-		err = c.keepAdmins(a, op)
+		err = cmp.Or(c.releaseAliases(a, target.Mount, call), c.keepAdmins(a, op))
 	}
 	if err == nil && isChange {
 		err = c.journalChange(a, target, op, call)
@@ -221,10 +222,7 @@ func (c *call) operate(ctx context.Context, a *attempt, op *Op) (proto.Message, 
 		return c.login(a, op, call)
 	}
 	if err == nil && op.Verb == engine.Write && target.Mount.Method {
-		c.core.tokens.WarnOfPolicies(a.tx, target, call)
-	}
-	if err == nil && op.Verb.Changes() && target.Mount.Method {
-		c.core.identities.WarnOfKeptAccess(call, target.Mount)
+		token.WarnOfUnknownPolicies(a.tx, target, call)
 	}
 	if err == nil && op.Verb == engine.Delete {
 		c.core.tokens.EndDeleted(a.tx, a.now, op.Path)

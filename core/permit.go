@@ -83,6 +83,9 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if !c.identity.May(policy.Read, "sys/policies/why-self", a.now) {
 		text = fmt.Sprintf("%s %q may not %s %s; an operator can see the reason with 'conclave policy why'", c.identity.Kind, c.identity.Name, q.Capability, q.Path)
 	}
+	if loss := c.identity.ExplainLoss(&q.Question); loss != "" {
+		return fault.Wrap(why, fault.Denied, "%s; %s", loss, text)
+	}
 	if missing := c.core.access.MissingRole; missing != nil && a.from == "" && (d.Reason == policy.NoRule || d.Reason == policy.NotGranted) {
 		if role := missing(a.tx.View, c.identity, policy.Question{Path: q.Path, Capability: q.Capability, Now: a.now}); role != "" {
 			text = role + "; " + text

@@ -14,7 +14,7 @@ type Auth struct {
 	// Roles describes the method's roles or users. Set it together with Terms.
 	Roles *Roles
 	// Terms returns what a login with a role would be granted now; see Login.Role. Core applies the
-	// result when it renews a token.
+	// result when it renews a token. A token loses each policy that the result lacks.
 	Terms func(tx Tx, role string) (*Login, error)
 	// Refresh queries an external system before a token is renewed. It updates the role's record,
 	// and returns the current Login.Groups. It requires Terms.
@@ -24,6 +24,8 @@ type Auth struct {
 	Authenticate func(ctx context.Context, call *Call, role, proof string) (*Login, error)
 	// TrustRules describes the roles of a method that accepts client certificates.
 	TrustRules func(call *Call) ([]*TrustRule, error)
+	// Certificates is set by a method that sets Login.Chain.
+	Certificates *ClientCertificates
 	// Invitations is set if invited people can choose their own credentials.
 	Invitations Invitations
 	// UserNames normalizes aliases with [UserName]. DirectoryNames instead lowercases them, and
@@ -43,6 +45,15 @@ func (a *Auth) validate() error {
 	return nil
 }
 
+// ClientCertificates lets core revoke a token with the certificate of its login.
+type ClientCertificates struct {
+	// Revoked evaluates a Login.Chain by the stored state alone, without Call.Now. Core caches the
+	// result until a record named in siblings.go changes.
+	Revoked func(call *Call, chain string) (bool, error)
+	// Chain derives a Login.Chain from the metadata of a token that was stored without one.
+	Chain func(metadata map[string]string) string
+}
+
 // Roles describe the roles or users of an auth method to break-glass orders and access reports.
 type Roles struct {
 	// Prefix is the prefix of their records; see Login.Role.
@@ -54,6 +65,9 @@ type Roles struct {
 	Metadata string
 	// Alias is set if all logins of a role have the same Login.Alias, and returns it.
 	Alias func(tx Tx, role string) (string, error)
+	// OwnsAlias says that this alias names nobody outside of the method, so it is deleted with the
+	// role.
+	OwnsAlias bool
 	// Mappings begin other records that assign policies, and that Auth.Terms can read.
 	Mappings []string
 	// Credentials are the suffixes of a role's path at which a write lets the caller log in.

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"crypto/x509"
+	"math/big"
 	"strings"
 	"time"
 )
@@ -41,6 +42,9 @@ type X509Authority struct {
 	// Status reports whether one of the mount's keys has signed a certificate, and if so whether
 	// the certificate is revoked.
 	Status func(call *Call, c *x509.Certificate) (signed, revoked bool, err error)
+	// StatusByID reports whether the mount has revoked a certificate or CA. Anybody can create a CA
+	// with any key ID, so ownsID reports whether the ID is the hash of that CA's key.
+	StatusByID func(call *Call, id CertificateID) (revoked, ownsID bool, err error)
 	// Revoke buffers the revocation of a certificate for key compromise, if it was signed here.
 	Revoke func(call *Call, c *x509.Certificate) (signed bool, err error)
 	// Renew issues and stores a certificate with a new key and the names of an earlier one, as far
@@ -54,6 +58,13 @@ type X509Authority struct {
 	// Dependents counts the valid, stored certificates in the namespace that need a CA certificate,
 	// which has the given name in the inventory.
 	Dependents func(call *Call, name string) (int, error)
+}
+
+// CertificateID names a certificate by the key ID of its CA. Without a serial number, it names that
+// CA itself.
+type CertificateID struct {
+	KeyID  []byte
+	Serial *big.Int
 }
 
 // KeyPair is a certificate with its chain and private key, in PEM.
@@ -77,6 +88,9 @@ type Trust interface {
 	// Revoked reports whether an issuer of this cluster has revoked a certificate. It fails while
 	// that issuer may have lost revocations.
 	Revoked(call *Call, c *x509.Certificate) (bool, error)
+	// RevokedID is Revoked for a certificate that is no longer at hand. It knows only the
+	// revocations that the issuer has.
+	RevokedID(call *Call, id CertificateID) (bool, error)
 	// Satisfying returns the paths of the roles in the namespace that can issue a certificate
 	// which a rule accepts.
 	Satisfying(call *Call, rule *TrustRule) ([]string, error)

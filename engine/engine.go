@@ -434,6 +434,8 @@ type Login struct {
 	Certificate []byte
 	// RenewalCertificate is like Certificate, but only a renewal requires it.
 	RenewalCertificate []byte
+	// Chain identifies the client certificate and its CAs for Auth.Certificates.
+	Chain string
 	// Batch issues a token that is not stored. AnyType lets the mount's settings choose the type.
 	Batch, AnyType bool
 	// Until is when the proof expires, and with it an identity without a token. Zero means never.

@@ -6,6 +6,13 @@ const (
 	IssuerPrefix  = "issuer/"
 )
 
+// The further records of a mount that decide whether a certificate is revoked.
+const (
+	RevokedPrefix = Private + "revoked/"
+	// TrustEdition changes with the roles and revocation lists of an auth method.
+	TrustEdition = Private + "edition"
+)
+
 // Siblings connects the mounts of a namespace that issue X.509 certificates. Core implements it.
 type Siblings interface {
 	// Self returns the ID of the calling mount.

@@ -96,17 +96,6 @@ func TestReferenceIsAnExceptionToAGeneralDeny(t *testing.T) {
 	}
 }
 
-func TestDeletedUserKeepsRoles(t *testing.T) {
-	operator, lead := setUpTeams(t, nil)
-	const user, password = "auth/userpass/users/ann", `{"password": "green kettle on the roof"}`
-	operator.write("sys/auth/userpass", `{"type": "userpass"}`)
-	operator.warns(engine.Write, user, password, "")
-	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev,staging,prod"}`)
-	operator.warns(engine.Write, user, `{"token_ttl": 60}`, "")
-	operator.warns(engine.Delete, user, `{}`, "does not offboard")
-	operator.warns(engine.Write, user, password, "inherits team.web.dev.viewer")
-}
-
 // A review used to edit groups and roles directly.
 func TestReviewRemovesThroughTeamsAndApps(t *testing.T) {
 	operator, lead := setUpTeams(t, nil)

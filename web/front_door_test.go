@@ -157,7 +157,6 @@ func TestBadInvitationsChangeNothing(t *testing.T) {
 	isTaken("kim")
 	accept(link).shows("No services yet")
 	remove("sam")
-	w.callAs(w.operator, "delete", "auth/userpass/users/ben", nil)
 	isTaken("ben", "sam", "ada", "kim")
 	w.addPerson("wide", allow("sys/*", "create update"))
 	if _, err := w.withToken(w.tokens["wide"]).Call(t.Context(), "write", "sys/enrollment/invite-new", fields{"name": "new"}); !strings.Contains(fmt.Sprint(err), "exactly") {

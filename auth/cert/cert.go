@@ -33,7 +33,7 @@ const (
 	crlPrefix  = "crls/"
 	// editionPath changes with every role and list of revocations. Who has read it depends on all
 	// of them.
-	editionPath = engine.Private + "edition"
+	editionPath = engine.TrustEdition
 )
 
 var roles = engine.Collection[*conclavev1.CertRole]{
@@ -92,9 +92,10 @@ func Engine() engine.Engine {
 				}
 				return m.recognise(ctx, call, role)
 			},
-			TrustRules: trustRules,
-			Roles:      &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name", Detach: auth.DetachOf(termsIn)},
-			Terms:      auth.TermsOf(termsIn),
+			TrustRules:   trustRules,
+			Certificates: &engine.ClientCertificates{Revoked: m.chainRevoked, Chain: chainIn},
+			Roles:        &engine.Roles{Prefix: rolePrefix, Metadata: "cert_name", Detach: auth.DetachOf(termsIn)},
+			Terms:        auth.TermsOf(termsIn),
 		},
 	}
 }
@@ -153,6 +154,7 @@ func (f *match) grant(config *conclavev1.CertConfig, until time.Time) (*engine.L
 	}
 	l := auth.Grant(f.role)
 	l.Until, l.Alias, l.FormerAlias, l.Role = until, name, formerName(leaf), rolePrefix+f.name
+	l.Chain = chainOf(f.chains[0])
 	l.CaseSensitive = spiffeID(leaf) != "" // X.500 compares common names without regard to case
 	if l.Name = f.role.DisplayName; l.Name == "" {
 		l.Name = auth.Display(l.Alias)

@@ -27,6 +27,8 @@ type trusted struct {
 	name        string
 	role        *conclavev1.CertRole
 	authorities *x509.CertPool
+	// cas are the certificates in authorities.
+	cas []*x509.Certificate
 	// alone are certificates that vouch for nobody but themselves.
 	alone []*x509.Certificate
 	// selfSigned are the roots among the CAs. "openssl req -x509" makes client certificates like
@@ -94,6 +96,7 @@ func (t *trusted) parse() error {
 	for _, c := range all {
 		if c.IsCA {
 			t.authorities.AddCert(c)
+			t.cas = append(t.cas, c)
 			if bytes.Equal(c.RawIssuer, c.RawSubject) {
 				t.selfSigned = append(t.selfSigned, c)
 			}

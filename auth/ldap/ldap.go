@@ -116,7 +116,7 @@ func terms(tx engine.Tx, role string) (*engine.Login, error) {
 	if !isAccount {
 		return mappingTerms(tx, role)
 	}
-	c, err := loadConfig(tx)
+	c, _, err := engine.Load(tx, configPath, new(conclavev1.LDAPAuthConfig)) // a token can be imported without it
 	if err != nil {
 		return nil, err
 	}

@@ -184,6 +184,13 @@ func renewal(w *world) {
 		change()
 		w.FailsWith(message, write, "auth/token/renew", own)
 	}
+	unmapped := fields{"token": w.login(w.name)["client_token"]}
+	w.Succeeds(write, "auth/ldap/users/"+w.name, fields{"policies": "extra"})
+	mapped := fields{"token": w.login(w.name)["client_token"]}
+	w.Succeeds(engine.Delete, "auth/ldap/users/"+w.name, nil)
+	if got, want := w.Succeeds(write, "auth/token/lookup", mapped)["policies"], w.Succeeds(write, "auth/token/lookup", unmapped)["policies"]; fmt.Sprint(got) != fmt.Sprint(want) {
+		w.Errorf("after the loss of a policy, the token has %v instead of %v", got, want)
+	}
 	after("policies have changed", func() { w.Delete(dev) })
 	after("groups have changed", func() { w.Delete(ops) })
 	after("token", func() { w.Succeeds(engine.Delete, "auth/ldap/accounts/"+w.name, nil) })

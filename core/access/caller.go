@@ -23,7 +23,11 @@ type Caller struct {
 	Namespace string
 	// Policies are the names of those that make the ACL.
 	Policies []string
-	ACL      *policy.ACL
+	// Withdrawn are the policies that a token has lost since it was issued. They still restrict it.
+	Withdrawn []string
+	ACL       *policy.ACL
+	// WithoutTeamRoles marks a token whose creator, or one before that, has named its policies.
+	WithoutTeamRoles bool
 	// Record is the token or certificate that proves who calls, and Parents are the tokens that it
 	// was made with: it ends with any of them, at once, whether or not its own record is still
 	// there. Parents may be of namespaces above, see Parent.
@@ -35,6 +39,8 @@ type Caller struct {
 	// of the token that was bound to it first.
 	Certificate []byte
 	Certifier   string
+	// Chain is the engine.Login.Chain of the caller's login.
+	Chain string
 	// Origin is the record of the role or user that a token came by, such as that of
 	// auth/approle/role/billing.
 	Origin string
@@ -51,8 +57,10 @@ type Caller struct {
 	// Maker is the nearest of the parents in a namespace above, nil without one. Tokens inherit no
 	// entity from there, so that of the maker ends and disables them.
 	Maker *Caller
-	// Reads are what a caller without a record of their own was worked out from.
+	// Reads are the further records that the caller was worked out from, such as a token's role.
 	Reads state.Reads
+	// Revocations is the View.Revocations by which Ended was worked out, or 0 if it played no part.
+	Revocations uint64
 }
 
 // Display is what people call the caller, "" without one.
@@ -178,6 +186,17 @@ func (c *Caller) IsRoot() bool {
 	return c.ACL.Decide(&policy.Question{Capability: policy.Read}).Reason == policy.IsRoot
 }
 
+// ExplainLoss says why a token lacks the policy that would allow a request, or returns "".
+func (c *Caller) ExplainLoss(q *policy.Question) string {
+	switch name := c.ACL.Lost(q); {
+	case slices.Contains(c.Withdrawn, name):
+		return "the policy " + name + " was removed from the token's role or user"
+	case slices.Contains(c.ExcludedRoles(), name):
+		return "a token with named policies does not have its creator's team role " + name + ", so create it without naming policies, or use a service token"
+	}
+	return ""
+}
+
 // Sorted returns a list in order and without repetitions.
 func Sorted(list []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(list)))
@@ -209,8 +228,9 @@ type Entity struct {
 	Disabled bool
 	// Merged are the ids of the entities that have become a part of it.
 	Merged []string
-	// Policies are those of the entity and its groups.
-	Policies []string
+	// Policies are those of the entity and its groups, except for the Excluded ones: the team roles
+	// that the caller's token does not have. They still restrict it.
+	Policies, Excluded []string
 	// Subject is what templates can say of it.
 	Subject *policy.Subject
 	// Records are those that it was worked out from. Groups are marked by themselves.
@@ -243,6 +263,14 @@ func (c *Caller) IdentityPolicies() []string {
 		return nil
 	}
 	return c.Entity.Policies
+}
+
+// ExcludedRoles are the team roles of the caller's entity that the caller does not have.
+func (c *Caller) ExcludedRoles() []string {
+	if c.Entity == nil {
+		return nil
+	}
+	return c.Entity.Excluded
 }
 
 // AllPolicies are the names of the caller's own policies and of those that come from their entity

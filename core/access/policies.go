@@ -170,7 +170,19 @@ func (s *Policies) ACL(v *state.View, id *Caller, own *policy.Policy) (*policy.A
 	if slices.Contains(id.Policies, Root) {
 		return policy.Root(), nil
 	}
-	names := Sorted(slices.Concat(id.IdentityPolicies(), id.Policies))
+	kept, err := s.aclOf(v, id, id.AllPolicies(), own)
+	lost := slices.Concat(id.Withdrawn, id.ExcludedRoles())
+	if err != nil || len(lost) == 0 || slices.Contains(lost, Root) {
+		return kept, err
+	}
+	former, err := s.aclOf(v, id, Sorted(append(lost, id.AllPolicies()...)), own)
+	if err != nil {
+		return nil, err
+	}
+	return kept.Within(former), nil
+}
+
+func (s *Policies) aclOf(v *state.View, id *Caller, names []string, own *policy.Policy) (*policy.ACL, error) {
 	at := engine.Revision{Epoch: v.Revision().Epoch, Index: v.Marks()[state.Policies]}
 	shared := v.Key(strings.Join(names, " "))
 	if acl, ok := s.acls.Get(shared, at); ok && own == nil {

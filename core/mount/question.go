@@ -212,6 +212,9 @@ func (t Target) IsOpenTo(c *access.Caller, from, path string, now time.Time) boo
 		return t.Route.Open
 	}
 	needed := access.CapabilityOf(t.Route.Verb)
+	if len(c.Withdrawn) > 0 && len(c.ACL.Controls(&policy.Question{Path: from + path, Capability: needed, Now: now})) > 0 {
+		return false // the loss of a policy must not lift its control group
+	}
 	return c.ACL.Capabilities(from+path, now)&needed == 0 || c.LimitedToVault(needed, from+path, now)
 }
 

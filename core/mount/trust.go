@@ -56,6 +56,32 @@ func (s trust) Revoked(call *engine.Call, c *x509.Certificate) (bool, error) {
 	return false, held
 }
 
+// RevokedID believes the mounts of the call's namespace and those above it. Any other mount must
+// have the key that the ID is the hash of.
+func (s trust) RevokedID(call *engine.Call, id engine.CertificateID) (bool, error) {
+	v := state.Whole(call.Tx).View
+	for in := range v.Namespaces() {
+		table, err := s.Table(in)
+		if err != nil {
+			return false, err
+		}
+		for _, m := range table.ByPath {
+			a := x509Of(m)
+			if a == nil {
+				continue
+			}
+			revoked, ownsID, err := a.StatusByID(inner(call, m, in.Begin(false)), id)
+			if err != nil {
+				return false, err
+			}
+			if revoked && (ownsID || v.Inside(in.Namespace())) {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
 // Records guards its reads, so that a cached identity expires with a new record.
 func (s trust) Records(call *engine.Call, mountType, path string) (all []*engine.Record, _ error) {
 	tx := state.Whole(call.Tx)

@@ -27,6 +27,8 @@ type ACL struct {
 	// the identity.
 	policies []*Policy
 	subject  *Subject
+	// ceiling is set by Within.
+	ceiling *ceiling
 	// Absent are names of policies that the identity has and that do not exist, for explanations.
 	Absent []string
 }
@@ -106,6 +108,9 @@ func (p *place) add(r *Rule) {
 
 // Expirations returns the times at which rules expire.
 func (a *ACL) Expirations() (times []time.Time) {
+	if c := a.ceiling; c != nil {
+		return append(c.kept.Expirations(), c.former.Expirations()...)
+	}
 	for _, p := range a.places {
 		for _, r := range p.special {
 			if !r.Expires.IsZero() {
@@ -117,7 +122,9 @@ func (a *ACL) Expirations() (times []time.Time) {
 }
 
 // Distinguishes reports whether a rule could match some paths with the prefix, but not all.
-func (a *ACL) Distinguishes(prefix string) bool { return a.root.distinguishes(prefix) }
+func (a *ACL) Distinguishes(prefix string) bool {
+	return a.root.distinguishes(prefix) || a.ceiling != nil && a.ceiling.former.Distinguishes(prefix)
+}
 
 // holds reports whether the rule still counts. When nobody has said the time, only what never ends
 // does.

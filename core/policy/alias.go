@@ -12,6 +12,9 @@ package policy
 // WithoutSudo waives sudo for rules that match the alias alone. A rule such as "sys/*" needs sudo
 // under both names.
 func (a *ACL) Deciding(own, alias Question, withoutSudo bool) Question {
+	if c := a.ceiling; c != nil {
+		return c.choose(func(a *ACL) Question { return a.Deciding(own, alias, withoutSudo) })
+	}
 	ownRule, ownAllows := a.find(&own, 0)
 	aliasRule, aliasAllows := a.find(&alias, 0)
 	general := aliasRule.matches(&own)
@@ -57,6 +60,9 @@ func (p *place) matches(q *Question) bool {
 // The other path decides if it is denied, or if a rule for it overrides one that matches both
 // paths. It never allows what the request's own path does not.
 func (a *ACL) Stricter(own Question, otherPath string) Question {
+	if c := a.ceiling; c != nil {
+		return c.choose(func(a *ACL) Question { return a.Stricter(own, otherPath) })
+	}
 	if a.all || !a.Decide(&own).Possible() {
 		return own
 	}
@@ -71,6 +77,9 @@ func (a *ACL) Stricter(own Question, otherPath string) Question {
 // Overrides reports whether the other question is rejected by a deny, or by a rule that takes
 // precedence over the one that allows own.
 func (a *ACL) Overrides(other, own *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.Overrides(other, own) || c.former.Overrides(other, own)
+	}
 	ownRule, _ := a.find(own, 0)
 	otherRule, allows := a.find(other, 0)
 	return (allows&Deny != 0 || otherRule != ownRule && ownRule.matches(other)) && !a.Decide(other).Allowed
@@ -78,17 +87,23 @@ func (a *ACL) Overrides(other, own *Question) bool {
 
 // Excepts reports whether the rule for own is an exception to a rule that matches both paths.
 func (a *ACL) Excepts(own, other *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.Excepts(own, other) && c.former.Excepts(own, other)
+	}
 	ownRule, _ := a.find(own, 0)
 	otherRule, _ := a.find(other, 0)
 	return ownRule != otherRule && otherRule.matches(own)
 }
 
 // HasDeny reports whether any rule is a deny.
-func (a *ACL) HasDeny() bool { return a.denying }
+func (a *ACL) HasDeny() bool { return a.denying || a.ceiling != nil && a.ceiling.former.denying }
 
 // InheritsDeny reports whether a deny for the origin of a value applies to own, which asks about
 // its present path. A deny that matches both paths is left to the usual precedence.
 func (a *ACL) InheritsDeny(own, origin *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.InheritsDeny(own, origin) || c.former.InheritsDeny(own, origin)
+	}
 	rule, allows := a.find(origin, 0)
 	return allows&Deny != 0 && !rule.matches(own)
 }

@@ -35,6 +35,9 @@ func isBreakGlass(path string) bool {
 
 // Controls returns the factors that a request needs, from all rules with the most specific path.
 func (a *ACL) Controls(q *Question) []*Factor {
+	if c := a.ceiling; c != nil {
+		return c.controls(q)
+	}
 	if !a.controlled {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"iter"
 	"reflect"
 	"slices"
@@ -23,6 +24,12 @@ func (r *Rule) Templates() (all []string) {
 // the ACL gives nothing away that they do not have when they give the policy to others. If not, the
 // rule is one that stands in the way. The answer errs on the side of false.
 func (a *ACL) Covers(p *Policy, now time.Time) (bool, *Rule) {
+	if c := a.ceiling; c != nil {
+		if covers, r := c.former.Covers(p, now); !covers {
+			return false, r
+		}
+		return c.kept.Covers(p, now)
+	}
 	if a.all {
 		return true, nil
 	}
@@ -40,6 +47,9 @@ func (a *ACL) Covers(p *Policy, now time.Time) (bool, *Rule) {
 // where it is the most specific, or one of the other that nothing here allows. It errs on the side
 // of a rule.
 func (a *ACL) Restrains(b *ACL, now time.Time) *Rule {
+	if c := a.ceiling; c != nil {
+		return cmp.Or(c.kept.Restrains(b, now), c.former.Restrains(b, now))
+	}
 	switch {
 	case a.all, a.subject == b.subject && slices.Equal(a.policies, b.policies):
 		return nil

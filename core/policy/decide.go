@@ -87,6 +87,9 @@ const (
 
 // Decide answers a question. It allocates nothing unless a rule has limits.
 func (a *ACL) Decide(q *Question) Decision {
+	if c := a.ceiling; c != nil {
+		return c.decide(q)
+	}
 	if a.all {
 		return Decision{Allowed: true, Reason: IsRoot}
 	}
@@ -123,6 +126,9 @@ func (a *ACL) Decide(q *Question) Decision {
 // Pinned reports whether the answer depends on the environments that the question is about, so that
 // others need not be looked up.
 func (a *ACL) Pinned(q *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.Pinned(q) || c.former.Pinned(q)
+	}
 	if !a.pinned {
 		return false
 	}
@@ -133,6 +139,9 @@ func (a *ACL) Pinned(q *Question) bool {
 // Capabilities returns what the path may be used for, limits on the calls aside. The environments
 // are those of the secret there.
 func (a *ACL) Capabilities(path string, now time.Time, environments ...string) Capability {
+	if c := a.ceiling; c != nil {
+		return c.kept.Capabilities(path, now, environments...) & c.former.Capabilities(path, now, environments...)
+	}
 	if a.all {
 		return Deny - 1
 	}

@@ -21,6 +21,9 @@ type Grant struct {
 // All yields the paths that the policies speak of, in order, and what they allow there. A folder
 // can have one path for itself and one for what is in it, and a path can have several grants.
 func (a *ACL) All(now time.Time) iter.Seq2[string, Grant] {
+	if c := a.ceiling; c != nil {
+		return func(yield func(string, Grant) bool) { c.grants(now, yield) }
+	}
 	places := slices.SortedFunc(slices.Values(a.places), func(p, q *place) int { return strings.Compare(p.path, q.path) })
 	return func(yield func(string, Grant) bool) {
 		for _, p := range places {
@@ -69,6 +72,9 @@ func (a *ACL) Reason(q *Question) string {
 }
 
 func (a *ACL) explain(q *Question, rules int) string {
+	if c := a.ceiling; c != nil {
+		return c.explain(q, rules)
+	}
 	d := a.Decide(q)
 	if d.Allowed && q.Capability&Stale != 0 {
 		return a.explainStale(q)

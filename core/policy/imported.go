@@ -14,12 +14,15 @@ func (p *Policy) MarkImported() {
 }
 
 // HasImported reports whether any of the rules was written for Vault.
-func (a *ACL) HasImported() bool { return a.imported }
+func (a *ACL) HasImported() bool { return a.imported || a.ceiling != nil && a.ceiling.former.imported }
 
 // LimitedToVault reports whether a capability depends on imported rules, and so must disclose no
 // more than it did in Vault. A rule is exempt if it names Question.Added, or if the caller could
 // add such a rule to its policy. See docs/internals/design/access.md#imported-policies.
 func (a *ACL) LimitedToVault(q *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.LimitedToVault(q) || c.former.LimitedToVault(q)
+	}
 	if !a.imported {
 		return false
 	}

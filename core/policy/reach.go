@@ -4,6 +4,9 @@ import "time"
 
 // Reaches reports whether anything is allowed at a path or below it.
 func (a *ACL) Reaches(path string, now time.Time) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.Reaches(path, now) && c.former.Reaches(path, now)
+	}
 	if a.all {
 		return true
 	}

@@ -9,6 +9,13 @@ import (
 // any letter case. Rules may spell the name as they like: the most specific of them all decides,
 // and of equally specific ones one that refuses. A spelling that is taken names something else.
 func (a *ACL) Spelling(q Question, n int, taken func(name string) bool) string {
+	if c := a.ceiling; c != nil {
+		return c.choose(func(a *ACL) Question {
+			spelled := q
+			spelled.Path = a.Spelling(q, n, taken)
+			return spelled
+		}).Path
+	}
 	parts := strings.Split(q.Path, "/")
 	name, best := parts[n], q.Path
 	decides, _ := a.find(&q, 0)

@@ -19,6 +19,9 @@ const (
 // newest. Of rules with the same path the most generous counts. No rule names a bound for the root
 // token, so it has the default.
 func (a *ACL) Staleness(q *Question) (bound time.Duration) {
+	if c := a.ceiling; c != nil {
+		return min(c.kept.Staleness(q), c.former.Staleness(q))
+	}
 	if a.all {
 		return DefaultStale
 	}

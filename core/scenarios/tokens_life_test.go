@@ -84,8 +84,8 @@ func TestNobodyGivesTheDefaultPolicyWithoutHavingIt(t *testing.T) {
 	t.Parallel()
 	s := newService(t)
 	s.Policy("maker", `path "auth/token/create*" { capabilities = ["update"] }`)
-	with := s.LoginWithRole(`{"token_policies": "maker"}`).Token
-	without := s.LoginWithRole(`{"token_no_default_policy": true}`).Token
+	without := s.LoginWithRole(`{"token_policies": "maker", "token_no_default_policy": true}`).Token
+	with := s.LoginWithRole(`{"token_no_default_policy": false}`).Token
 	for name, terms := range map[string]string{
 		"plain": `{}`, "none": `{"token_no_default_policy": true}`, "list": `{"allowed_policies": "maker"}`,
 		"list-none": `{"allowed_policies": "maker", "token_no_default_policy": true}`, "listed": `{"allowed_policies": "maker,default", "token_no_default_policy": true}`,

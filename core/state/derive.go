@@ -342,17 +342,21 @@ func (d *Deriver) drop(h *home, most int, revision uint64) int {
 func (d *Deriver) mark(h *home, path string, revision uint64) {
 	for i, prefix := range marked {
 		if strings.HasPrefix(path, prefix) {
-			d.setMark(h, i, revision)
+			d.setMark(h.id, i, revision)
 		}
 	}
-	if _, inside, _ := strings.Cut(path, "/"); inside == engine.IssuerCatalog || strings.HasPrefix(inside, engine.IssuerPrefix) {
-		d.setMark(h, Issuers, revision)
+	switch _, inside, _ := strings.Cut(path, "/"); {
+	case inside == engine.IssuerCatalog, strings.HasPrefix(inside, engine.IssuerPrefix):
+		d.setMark(h.id, Issuers, revision)
+		d.setMark(revocations, Issuers, revision)
+	case inside == engine.TrustEdition, strings.HasPrefix(inside, engine.RevokedPrefix):
+		d.setMark(revocations, Issuers, revision)
 	}
 }
 
-func (d *Deriver) setMark(h *home, kind int, revision uint64) {
-	d.marks.set(h.id, kind, revision)
-	if t := marksTopic(h.id); d.inBatch && !slices.Contains(d.batch.broad, t) {
+func (d *Deriver) setMark(namespace string, kind int, revision uint64) {
+	d.marks.set(namespace, kind, revision)
+	if t := marksTopic(namespace); d.inBatch && !slices.Contains(d.batch.broad, t) {
 		d.batch.broad = append(d.batch.broad, t)
 	}
 }

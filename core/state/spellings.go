@@ -55,6 +55,6 @@ func (d *Deriver) spell(h *home, path string, revision uint64, there bool) {
 		}
 	}
 	if v := (View{derived: derived{items: itemTree{d.items}, spellings: d.spellings}, home: h}); len(v.Spellings(path)) > 0 {
-		d.setMark(h, Spellings, revision)
+		d.setMark(h.id, Spellings, revision)
 	}
 }

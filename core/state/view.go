@@ -242,6 +242,14 @@ func (v *View) Marks() Marks { return v.marksOf(v.home.id) }
 // RootMarks are those of the root namespace.
 func (v *View) RootMarks() Marks { return v.marksOf("") }
 
+// revocations has marks like a namespace, so that a revocation disturbs only what depends on
+// View.Revocations. No namespace has this ID.
+const revocations = "/revocations"
+
+// Revocations changes whenever a certificate of a mount in any namespace may have been revoked. It
+// is never 0.
+func (v *View) Revocations() uint64 { return max(v.marksOf(revocations)[Issuers], 1) }
+
 func (v *View) marksOf(namespace string) Marks {
 	if v.Tracked() {
 		v.dependencies.add(marksTopic(namespace))

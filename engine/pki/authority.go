@@ -16,7 +16,7 @@ import (
 // authority serves orders, the replay of lost revocations, auth methods and the pki rotator.
 var authority = &engine.Authority{
 	Kind: engine.KindCertificate, IssuerIDs: issuerIDs, Replay: replayRevocation, ParseLists: parsePublished, Republish: RenewCRLs,
-	X509: &engine.X509Authority{Status: certificateStatus, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles, Dependents: countDependents, Adopt: adopt},
+	X509: &engine.X509Authority{Status: certificateStatus, StatusByID: statusByID, Revoke: revokeSigned, Renew: renewKeyPair, Satisfying: satisfyingRoles, Dependents: countDependents, Adopt: adopt},
 }
 
 var drill = engine.Drill{List: "crl", Issue: []engine.DrillRequest{
@@ -148,6 +148,31 @@ func certificateStatus(call *engine.Call, c *x509.Certificate) (signed, revoked 
 	}
 	_, revoked, err = findRevocation(call, ca, Serial(c.SerialNumber))
 	return true, revoked, err
+}
+
+// statusByID counts a CA as revoked if all of its certificates in the mount are.
+func statusByID(call *engine.Call, id engine.CertificateID) (revoked, ownsID bool, err error) {
+	h, err := loadHierarchy(call)
+	if err != nil {
+		return false, false, err
+	}
+	for _, n := range slices.Concat(h.self.nodes, h.self.tombstones) {
+		if n.KeyId == "" || !bytes.Equal(n.Cert.SubjectKeyId, id.KeyID) {
+			continue
+		}
+		ownsID = bytes.Equal(subjectKeyID(n.Cert.PublicKey), id.KeyID)
+		if id.Serial != nil {
+			if _, revoked, err = h.revocation(h.self, n.CA, Serial(id.Serial)); revoked || err != nil {
+				return revoked, ownsID, err
+			}
+			continue
+		}
+		if at, err := h.revokedAt(n); at == 0 || err != nil {
+			return false, false, err
+		}
+		revoked = true
+	}
+	return revoked, ownsID, nil
 }
 
 func revokeSigned(call *engine.Call, c *x509.Certificate) (bool, error) {

@@ -31,7 +31,7 @@ const (
 	tidyPath          = engine.Private + "tidy"
 	periodPath        = engine.Private + "crl-period"
 	headPrefix        = engine.Private + "crl/"
-	revokedPrefix     = engine.Private + "revoked/"
+	revokedPrefix     = engine.RevokedPrefix
 	readersPrefix     = engine.Private + "readers/"
 	compromisedPrefix = engine.Private + "compromised/"
 )

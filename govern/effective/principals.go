@@ -142,6 +142,7 @@ func (c *collector) add(p *Principal) (err error) {
 		if err := c.addIdentitySources(p, e); err != nil {
 			return err
 		}
+		p.sources = slices.DeleteFunc(p.sources, func(s source) bool { return s.actor == e.ID && slices.Contains(e.Excluded, s.policy) })
 		c.entities[e.ID] = true
 		p.Name = cmp.Or(p.Name, c.loginOf(e), e.Subject.Entity.Name)
 		p.environment = cmp.Or(p.environment, e.Subject.Entity.Metadata["environment"])

@@ -180,7 +180,7 @@ func (p *Principal) subjectWithout(lost map[link]bool) *policy.Subject {
 func (g *Graph) unlink(tx *state.Tx, l link) error {
 	switch l.kind {
 	case rolePolicy:
-		g.store.Tokens.EndDeleted(tx, g.Now, l.holder) // tokens keep the policies of their login
+		g.store.Tokens.EndDeleted(tx, g.Now, l.holder) // their leases end too
 		m, name := g.store.Mounts.Of(tx.View, l.holder)
 		return m.Engine.Auth.Roles.Detach(tx.Below(m.Prefix), name, l.target)
 	case tokenRolePolicy:

@@ -92,7 +92,7 @@ func (s *Store) owningPerson(call *engine.Call, owner string, noGroup bool) (str
 func owns(c *access.Caller, r *peerv1.FindingSourceRecord) bool {
 	id, e := r.Source.GetOwnerId(), c.Entity
 	return id != "" && e != nil && (e.ID == id || slices.Contains(e.Merged, id) ||
-		slices.ContainsFunc(e.Subject.Groups, func(g policy.Named) bool { return g.ID == id }))
+		slices.ContainsFunc(e.Subject.Groups, func(g policy.Named) bool { return g.ID == id && !slices.Contains(e.Excluded, g.Name) }))
 }
 
 func (s *Store) writeSource(ctx context.Context, call *engine.Call, in *conclavev1.FindingSource) (*conclavev1.FindingSource, error) {

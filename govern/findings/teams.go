@@ -2,6 +2,7 @@ package findings
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/access"
@@ -26,7 +27,8 @@ func permitSource(ctx context.Context, call *engine.Call) (team, group string, e
 		return "", "", err
 	}
 	for _, g := range c.Entity.Subject.Groups {
-		if g.Name == teams.RoleName(parts[0], parts[1], teams.Admin) && (r.Source == nil || r.Source.OwnerId == g.ID) {
+		isAdmin := g.Name == teams.RoleName(parts[0], parts[1], teams.Admin) && !slices.Contains(c.Entity.Excluded, g.Name)
+		if isAdmin && (r.Source == nil || r.Source.OwnerId == g.ID) {
 			return parts[0], g.ID, nil
 		}
 	}

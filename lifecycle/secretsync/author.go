@@ -54,8 +54,8 @@ func (s *Store) authors(v *state.View, now time.Time, y Sync) (all []*access.Cal
 	return all, err
 }
 
-// afterLogin returns the author after the token has expired. Its role may have lost policies
-// since, so the token's policies can only deny, and the entity's own must allow.
+// afterLogin returns the author after the token has expired. The token's policies can then only
+// deny, and the entity's own must allow.
 func (s *Store) afterLogin(home *state.View, y Sync) ([]*access.Caller, error) {
 	tx := home.Begin(false)
 	then, err := s.Tokens.CallerBy(tx, y.Login, "", y.Author.Origin)

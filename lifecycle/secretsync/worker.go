@@ -249,7 +249,8 @@ func (w *worker) retryDue(now time.Time) {
 func (c *scope) permissions() string {
 	parts := []any{c.stopped, c.tx.View.Marks(), c.tx.View.RootMarks(), c.tx.View.RevisionOf(required.Fence)}
 	for _, author := range c.authors {
-		if parts = append(parts, author.Record, author.Home(c.tx).View.Marks()); author.Entity != nil {
+		parts = append(parts, author.Record, author.Policies, author.Home(c.tx).View.Marks())
+		if author.Entity != nil {
 			parts = append(parts, author.Entity.Records)
 		}
 	}

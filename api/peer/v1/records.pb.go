@@ -410,7 +410,13 @@ type TokenRecord struct {
 	// See access.Caller.Creators.
 	Creators []string `protobuf:"bytes,41,rep,name=creators,proto3" json:"creators,omitempty"`
 	// The Vault cluster that issued the token. Since format 4.
-	ImportSource  string `protobuf:"bytes,42,opt,name=import_source,json=importSource,proto3" json:"import_source,omitempty"`
+	ImportSource string `protobuf:"bytes,42,opt,name=import_source,json=importSource,proto3" json:"import_source,omitempty"`
+	// See access.Caller.WithoutTeamRoles. Releases up to 0.7.0 and imports leave it unset.
+	WithoutTeamRoles *bool `protobuf:"varint,43,opt,name=without_team_roles,json=withoutTeamRoles,proto3,oneof" json:"without_team_roles,omitempty"`
+	// See engine.Login.Chain.
+	Chain string `protobuf:"bytes,44,opt,name=chain,proto3" json:"chain,omitempty"`
+	// The record of the certificate in certificate_sha256, if the cluster has issued it.
+	Bond          string `protobuf:"bytes,45,opt,name=bond,proto3" json:"bond,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +657,27 @@ func (x *TokenRecord) GetCreators() []string {
 func (x *TokenRecord) GetImportSource() string {
 	if x != nil {
 		return x.ImportSource
+	}
+	return ""
+}
+
+func (x *TokenRecord) GetWithoutTeamRoles() bool {
+	if x != nil && x.WithoutTeamRoles != nil {
+		return *x.WithoutTeamRoles
+	}
+	return false
+}
+
+func (x *TokenRecord) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *TokenRecord) GetBond() string {
+	if x != nil {
+		return x.Bond
 	}
 	return ""
 }
@@ -2090,7 +2117,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\v2\x1d.conclave.v1.AuthMethodConfigR\x06config\x12\x1a\n" +
 	"\brestored\x18\x14 \x01(\x03R\brestored\"*\n" +
 	"\x0fJoinTokenRecord\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x83\b\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xf7\b\n" +
 	"\vTokenRecord\x12!\n" +
 	"\fdisplay_name\x18\x01 \x01(\tR\vdisplayName\x12\x1a\n" +
 	"\bpolicies\x18\x02 \x03(\tR\bpolicies\x12\x18\n" +
@@ -2125,10 +2152,14 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06digest\x18\x1a \x01(\fR\x06digest\x12\x16\n" +
 	"\x06person\x18( \x01(\bR\x06person\x12\x1a\n" +
 	"\bcreators\x18) \x03(\tR\bcreators\x12#\n" +
-	"\rimport_source\x18* \x01(\tR\fimportSource\x1a;\n" +
+	"\rimport_source\x18* \x01(\tR\fimportSource\x121\n" +
+	"\x12without_team_roles\x18+ \x01(\bH\x00R\x10withoutTeamRoles\x88\x01\x01\x12\x14\n" +
+	"\x05chain\x18, \x01(\tR\x05chain\x12\x12\n" +
+	"\x04bond\x18- \x01(\tR\x04bond\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
+	"\x13_without_team_roles\"\x8e\x01\n" +
 	"\rLockoutRecord\x121\n" +
 	"\x05names\x18\x01 \x03(\v2\x1b.peer.v1.LockoutRecord.NameR\x05names\x1aJ\n" +
 	"\x04Name\x12\x12\n" +
@@ -2341,6 +2372,7 @@ func file_peer_v1_records_proto_init() {
 		return
 	}
 	file_peer_v1_identity_proto_init()
+	file_peer_v1_records_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -298,10 +298,10 @@ func (s *Store) endStirred(ctx context.Context, _ uint64) error {
 	seen := uint64(0)
 	for pause := stirPause; sleep.About(ctx, pause); {
 		v, err := s.host.View()
-		if err != nil || v.Stirred() == seen {
+		if err != nil || max(v.Stirred(), v.Revocations()) == seen {
 			continue
 		}
-		stirred, worked, whole := v.Stirred(), time.Duration(0), true
+		stirred, worked, whole := max(v.Stirred(), v.Revocations()), time.Duration(0), true
 		for from, more := (state.Holding{}), true; more && sleep.For(ctx, 0); {
 			f, done := s.search()
 			if f == nil {

@@ -41,25 +41,3 @@ func HasUser(v *state.View, m *mount.Mount, name string) bool {
 	name, err := aliasName(m.Engine, name)
 	return err == nil && m.Engine.Auth.UserNames && m.Engine.Auth.Roles != nil && v.Index(m.Prefix+m.Engine.Auth.Roles.Prefix+name) != nil
 }
-
-// WarnOfKeptAccess tells a caller who has deleted or created a user that the name's entity has
-// policies, which outlast the user. The HTTP API gets no warning, which would change its status.
-func (s *Store) WarnOfKeptAccess(call *engine.Call, m *mount.Mount) {
-	if call.VaultAPI || !m.Engine.Auth.UserNames || m.Engine.Auth.Roles == nil || strings.TrimRight(call.Route.Pattern, "+*") != m.Engine.Auth.Roles.Prefix {
-		return
-	}
-	tx, deletes := state.Whole(call.Tx).View.Begin(false), call.Route.Verb == engine.Delete
-	if HasUser(tx.View, m, call.Path) != deletes {
-		return
-	}
-	id, _ := ByAlias(tx, m, call.Path) // a damaged entity must not block the change
-	e, _ := s.Find(tx, id)
-	if len(e.AllPolicies()) == 0 || e.Disabled {
-		return
-	}
-	if policies := strings.Join(e.AllPolicies(), ", "); deletes {
-		call.Warn("Deleting a user does not offboard the person, and a new user with this name would inherit %s; run 'conclave access offboard %s'", policies, id)
-	} else {
-		call.Warn("The user inherits %s from the existing entity of this name; if this is another person, run 'conclave delete identity/entity/id/%s'", policies, id)
-	}
-}

@@ -65,8 +65,11 @@ func (s *Store) NextLogin(v *state.View, origin, entityID string) (*access.Calle
 }
 
 // isCurrent reports whether a caller who was worked out before is still the same in what the stamp
-// does not cover: the entity, and the maker in a namespace above.
+// does not cover: the entity, the maker in a namespace above, and what follow has read.
 func (s *Store) isCurrent(v *state.View, id *access.Caller) bool {
+	if !v.Unchanged(id.Reads) || id.Revocations != 0 && id.Revocations != v.Revocations() {
+		return false
+	}
 	maker, err := s.makerOf(v, id.Parents)
 	return err == nil && maker == id.Maker && id.Entity.Stands(v)
 }
@@ -95,16 +98,24 @@ func (s *Store) workOut(v *state.View, record string) (*access.Caller, error) {
 	return id, err
 }
 
+func readCertificate(v *state.View, record string) (*conclavev1.Certificate, error) {
+	return state.Read(v.Begin(false), record, new(conclavev1.Certificate))
+}
+
+func policiesOf(cert *conclavev1.Certificate) []string {
+	if cert.Role == conclavev1.Role_ROLE_OPERATOR && len(cert.Policies) == 0 {
+		return []string{access.Root}
+	}
+	return cert.Policies
+}
+
 // certified is what a certificate of the cluster stands for.
 func (s *Store) certified(v *state.View, record string) (*access.Caller, error) {
-	cert, err := state.Read(v.Begin(false), record, new(conclavev1.Certificate))
+	cert, err := readCertificate(v, record)
 	if err != nil {
 		return nil, err
 	}
-	id := &access.Caller{Identity: audit.Identity{Kind: "certificate", Name: cert.Name, ID: cert.Serial}, Policies: cert.Policies, Namespace: v.Namespace()}
-	if cert.Role == conclavev1.Role_ROLE_OPERATOR && len(cert.Policies) == 0 {
-		id.Policies = []string{access.Root}
-	}
+	id := &access.Caller{Identity: audit.Identity{Kind: "certificate", Name: cert.Name, ID: cert.Serial}, Policies: policiesOf(cert), Namespace: v.Namespace()}
 	id.Creators = cert.Creators
 	if cert.EntityId != "" {
 		e, err := s.identities.FindFor(v.Begin(false), cert.EntityId, nil)
@@ -131,6 +142,12 @@ func (s *Store) CallerBy(tx *state.Tx, token *peerv1.TokenRecord, parent, origin
 	}
 	id.Ended = s.endedToken(v, origin, token) || s.endedAbove(v, id.Parents) || id.Maker != nil && id.Maker.Ended
 	id.Certificate, id.Certifier = token.CertificateSha256, cmp.Or(token.CertifiedBy, origin, token.Origin)
+	id.Chain = s.chainOf(v, origin, token)
+	if token.Created != 0 { // otherwise the record describes a login that happens now
+		if err := s.follow(v, id); err != nil {
+			return id, err
+		}
+	}
 	for _, cidr := range token.BoundCidrs {
 		if p, err := netip.ParsePrefix(cidr); err == nil {
 			id.Bound = append(id.Bound, p)
@@ -142,6 +159,9 @@ func (s *Store) CallerBy(tx *state.Tx, token *peerv1.TokenRecord, parent, origin
 			return id, err
 		}
 		id.Entity, id.Ended = p.Access(), id.Ended || p == nil
+	}
+	if id.WithoutTeamRoles && id.Entity != nil {
+		id.Entity.Policies, id.Entity.Excluded = splitTeamRoles(v, id.Entity.Policies)
 	}
 	id.ACL, err = s.access.ACL(v, id, nil)
 	return id, err

@@ -63,6 +63,9 @@ func (s *Store) confine(v *state.View, caller *access.Caller, r *peerv1.TokenRec
 	if r.EntityId == "" && len(by.Templates()) > 0 {
 		how = "the rule depends on an entity, which an orphan lacks, so do not create an orphan"
 	}
+	if len(caller.Withdrawn) > 0 && !slices.Contains(caller.AllPolicies(), by.Policy) {
+		how = "the creator's token has lost this policy, so log in again"
+	}
 	return fault.New(fault.Denied, "%q (policy %s, line %d) restricts the creator but would not restrict the token: %s, or use a token role", by.Path, by.Policy, by.Line, how)
 }
 

@@ -48,6 +48,9 @@ func (s *Store) EndDeleted(tx *state.Tx, now time.Time, path string) {
 	}
 }
 
+// EndedAt returns the position of the mark on an origin, or 0.
+func EndedAt(v *state.View, origin string) uint64 { return v.PositionOf(EndedPrefix + origin) }
+
 // ended reports whether tokens of an origin that were made from a given state have ended. Epoch 0
 // is any: positions alone count, which go on in the next epoch.
 func (s *Store) ended(v *state.View, origin string, epoch, issued uint64) bool {
@@ -184,9 +187,14 @@ func (s *Store) revokeOrphan(_ context.Context, call *engine.Call, in *conclavev
 		return nil, err
 	}
 	// Those made with a token that has ended have ended, too, and would live again.
-	if id, err := s.Caller(tx.View, path); err != nil || id == nil || !id.Stands(tx.View, call.Now) {
+	id, err := s.Caller(tx.View, path)
+	if err != nil || id == nil || !id.Stands(tx.View, call.Now) {
 		return nil, fault.Wrap(err, fault.NotFound, "%s", errNone)
 	}
+	if len(id.Withdrawn) > 0 {
+		return nil, fault.New(fault.Precondition, "the token has lost policies that its children would regain as orphans; revoke it with its children at auth/token/revoke")
+	}
+	tx.Need(id.Reads)
 	call.RepeatAs(engine.Write, "revoke-orphan", "accessor", AccessorOf(path))
 	tx.Put(path, &engine.Record{Index: engine.Index{Gone: true, GoneAt: call.Now.Add(MaxTTL).Unix()}})
 	return new(conclavev1.RevokeTokenResponse), nil

@@ -19,14 +19,16 @@ type Holder struct {
 	Name string
 	// Origin is the record of the role or user of a caller that has no record.
 	Origin string
+	// Chain is the access.Caller.Chain of a caller that has no record.
+	Chain string
 }
 
 // HolderOf decodes the index of a lease.
-func HolderOf(x *engine.Index) Holder { return Holder{x.Owner, x.Environment} }
+func HolderOf(x *engine.Index) Holder { return Holder{x.Owner, x.Environment, x.Description} }
 
 // Encode returns the index of a lease. Package state finds a holder's leases by Owner.
 func (h Holder) Encode(expires int64) engine.Index {
-	return engine.Index{Owner: h.Name, Environment: h.Origin, Expires: expires}
+	return engine.Index{Owner: h.Name, Environment: h.Origin, Description: h.Chain, Expires: expires}
 }
 
 // Holder returns who a caller is as a holder, and when that ends by time alone, 0 when it does not.
@@ -43,7 +45,7 @@ func (s *Store) Holder(v *state.View, c *access.Caller) (h Holder, until int64) 
 	default:
 		h.Name = home.Holder("", state.HolderSelf)
 	}
-	h.Origin = cmp.Or(c.Origin, c.Certifier)
+	h.Origin, h.Chain = cmp.Or(c.Origin, c.Certifier), c.Chain
 	return h, c.Token.GetExpires()
 }
 
@@ -65,6 +67,9 @@ func (s *Store) Holds(v *state.View, h Holder, position uint64, now time.Time) b
 	case mark == state.HolderParent && !access.Stand(home, []string{at.Path}, now):
 		return false
 	case mark == state.HolderEntity && !identity.Exists(home, strings.TrimPrefix(at.Path, identity.EntitiesPrefix)):
+		return false
+	}
+	if revoked, _ := s.isChainRevoked(home, h.Origin, h.Chain); revoked { // as above, an error revokes nothing
 		return false
 	}
 	return h.Origin == "" || !s.ended(home, h.Origin, 0, position)

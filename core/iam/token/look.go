@@ -114,7 +114,7 @@ func orphaned(v *state.View, id *access.Caller) bool {
 func (s *Store) describeToken(v *state.View, id *access.Caller, now time.Time) (*conclavev1.LookupTokenResponse, error) {
 	r := id.Token
 	out := &conclavev1.LookupTokenResponse{
-		DisplayName: r.DisplayName, Policies: r.Policies, Created: &timestamppb.Timestamp{Seconds: r.Created},
+		DisplayName: r.DisplayName, Policies: id.Policies, Created: &timestamppb.Timestamp{Seconds: r.Created},
 		PeriodSeconds: r.PeriodSeconds, NumUses: r.Uses, Renewable: r.Renewable, Orphan: orphaned(v, id), EntityId: r.EntityId, IdentityPolicies: id.IdentityPolicies(),
 		Metadata: r.Metadata, BoundCidrs: r.BoundCidrs, CertificateSha256: r.CertificateSha256, Type: "batch", Path: r.Path,
 		ExplicitMaxTtlSeconds: r.ExplicitMaxTtl, PathSuffix: r.PathSuffix,
@@ -161,6 +161,9 @@ func explainEnd(v *state.View, id *access.Caller, expires int64, now time.Time) 
 	}
 	if r.Uses > 0 {
 		why = append(why, "It is revoked after its last use.")
+	}
+	if len(id.Withdrawn) > 0 {
+		why = append(why, "It has lost these policies, which still restrict it: "+strings.Join(id.Withdrawn, ", ")+".")
 	}
 	if id.Entity != nil && id.Entity.Disabled {
 		why = append(why, "It does not work while its entity is disabled.")

@@ -21,9 +21,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-// A renewal goes by the terms that the role or user of a token has now, as Vault's do. If somebody
-// has taken a policy away there, the token lives to its end and no longer: policies never change
-// during the life of a token, and one that is renewed in time could else keep them for ever.
+// A renewal goes by the terms that the role or user of a token has now, as Vault's do. It fails if
+// the policies there have changed, because only a new login gets exactly those.
 
 func (s *Store) renewSelf(ctx context.Context, call *engine.Call, in *conclavev1.RenewTokenRequest) (*conclavev1.LoginResponse, error) {
 	caller := access.CallerOf(ctx)
@@ -89,6 +88,7 @@ func (s *Store) extend(ctx context.Context, tx *state.Tx, call *engine.Call, pat
 		return nil, err
 	}
 	out.Token, out.Accessor, out.Orphan = token, AccessorOf(path), x.Parent == ""
+	out.Policies, out.IdentityPolicies = id.Policies, id.IdentityPolicies()
 	warnOfLimit(call, asked, out)
 	return out, nil
 }
@@ -114,8 +114,7 @@ func (s *Store) termsNow(tx *state.Tx, origin string, r *peerv1.TokenRecord) (*e
 		if l, err = m.Engine.Auth.Terms(tx.Below(m.Prefix), role); err != nil {
 			return nil, 0, err
 		}
-		// A login adds the policy default by itself.
-		if !slices.Equal(access.Sorted(append(access.Lower(l.Policies), access.Default)), access.Sorted(slices.Concat(r.Policies, []string{access.Default}))) {
+		if !samePolicies(access.Lower(l.Policies), r.Policies) {
 			return nil, 0, errChanged
 		}
 	}

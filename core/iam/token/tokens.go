@@ -43,7 +43,8 @@ type Store struct {
 	path       func(token string) string
 	checkCount func(tx *state.Tx) error
 	callers    state.Cache[state.Key, stamp, *access.Caller]
-	paths      state.Cache[string, uint64, string] // of namespaces, by the epoch
+	paths      state.Cache[string, uint64, string]            // of namespaces, by the epoch
+	checked    state.Cache[string, engine.Revision, struct{}] // namespaces in which uncertified has found nothing
 }
 
 // New returns a store. Path tells where a token is kept, and checkCount refuses one that a
@@ -189,6 +190,8 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 			record.EntityId = caller.Entity.ID
 		}
 	}
+	isNamed := len(in.Policies) > 0 || listing(role) || caller.WithoutTeamRoles
+	record.WithoutTeamRoles = new(isNamed && in.EntityAlias == "")
 	if in.EntityAlias != "" {
 		if record.EntityId, record.Login, err = s.entityOfToken(tx, call.Now, role, in.EntityAlias); err != nil {
 			return nil, err
@@ -202,6 +205,7 @@ func (s *Store) makeToken(ctx context.Context, call *engine.Call, in *conclavev1
 	if err := s.checkEntity(tx.View, caller, record, role, call.Now); err != nil {
 		return nil, err
 	}
+	record.Bond = bondFor(ctx, tx.Root(), record.CertificateSha256)
 	batch, err := applyRole(record, in, role)
 	if err != nil {
 		return nil, err
@@ -263,9 +267,6 @@ func warnOfLimit(call *engine.Call, asked uint64, out *conclavev1.LoginResponse)
 // role or the capability sudo permits it, and nobody but root gives root.
 func policiesFor(caller *access.Caller, in *conclavev1.CreateTokenRequest, role *conclavev1.TokenRole, sudo, outside bool) ([]string, error) {
 	own := caller.Policies
-	if caller.Token != nil {
-		own = caller.Token.Policies
-	}
 	isRoot := slices.Contains(own, access.Root)
 	if outside && !isRoot {
 		own = nil // a policy of the same name is another one here
@@ -363,23 +364,32 @@ type Index struct {
 	Parent, Origin, ImportSource string
 	// Entity is empty for a token without one, and for one that a release before 0.6.0 has stored.
 	Entity string
+	// Bonded says that the record has a bond.
+	Bonded bool
 }
+
+// bondedMark is the engine.Index.Version of a token with a bond.
+const bondedMark = 1
 
 // IndexOf decodes the index of a token.
 func IndexOf(x *engine.Index) Index {
-	return Index{x.Owner, x.Environment, x.Sensitivity, x.Description}
+	return Index{x.Owner, x.Environment, x.Sensitivity, x.Description, x.Version == bondedMark}
 }
 
 // Encode returns the stored form.
 func (x Index) Encode(expires int64) engine.Index {
-	return engine.Index{Owner: x.Parent, Environment: x.Origin, Sensitivity: x.ImportSource, Description: x.Entity, Expires: expires}
+	stored := engine.Index{Owner: x.Parent, Environment: x.Origin, Sensitivity: x.ImportSource, Description: x.Entity, Expires: expires}
+	if x.Bonded {
+		stored.Version = bondedMark
+	}
+	return stored
 }
 
 // put stores a token. Its parent and origin are stored only in the index.
 func put(tx *state.Tx, path string, r *peerv1.TokenRecord, expires int64, parent, origin string) error {
 	r = proto.CloneOf(r)
 	r.Parent, r.Origin = "", ""
-	return state.WriteIndexed(tx, path, r, Index{parent, origin, r.ImportSource, r.EntityId}.Encode(expires))
+	return state.WriteIndexed(tx, path, r, Index{parent, origin, r.ImportSource, r.EntityId, r.Bond != ""}.Encode(expires))
 }
 
 // maxTokenMetadata is for all fields together. One alone may be long: a provider's list of groups.
@@ -433,6 +443,9 @@ func (s *Store) describeLogin(tx *state.Tx, r *peerv1.TokenRecord, expires int64
 		}
 		out.IdentityPolicies = who.AllPolicies()
 	}
+	if r.GetWithoutTeamRoles() {
+		out.IdentityPolicies, _ = splitTeamRoles(tx.View, out.IdentityPolicies)
+	}
 	return out, nil
 }
 
@@ -440,12 +453,10 @@ func (s *Store) describeLogin(tx *state.Tx, r *peerv1.TokenRecord, expires int64
 func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path string, l *engine.Login) (*peerv1.TokenRecord, error) {
 	l = tuned(l, m.Config)
 	record := &peerv1.TokenRecord{
-		DisplayName: l.Name, Policies: access.Lower(l.Policies), TtlSeconds: uint64(l.TTL / time.Second), PeriodSeconds: uint64(l.Period / time.Second),
+		DisplayName: l.Name, Policies: policiesOfLogin(l), TtlSeconds: uint64(l.TTL / time.Second), PeriodSeconds: uint64(l.Period / time.Second),
 		Uses: uint32(l.Uses), Renewable: true, Metadata: l.Metadata, BoundCidrs: l.CIDRs, Path: path, Origin: m.Prefix + l.Role,
 		CertificateSha256: l.Certificate, RenewalCertificateSha256: l.RenewalCertificate, ExplicitMaxTtl: uint64(l.ExplicitMaxTTL / time.Second),
-	}
-	if !l.NoDefaultPolicy {
-		record.Policies = append(record.Policies, access.Default)
+		Chain: l.Chain,
 	}
 	if slices.Contains(record.Policies, access.Root) {
 		return nil, fault.New(fault.Denied, "auth methods cannot grant the root policy")
@@ -455,6 +466,13 @@ func (s *Store) Recognised(tx *state.Tx, now time.Time, m *mount.Mount, path str
 		return nil, err
 	}
 	return record, s.notePerson(tx, record, l)
+}
+
+func policiesOfLogin(l *engine.Login) []string {
+	if l.NoDefaultPolicy {
+		return access.Lower(l.Policies)
+	}
+	return append(access.Lower(l.Policies), access.Default)
 }
 
 var recordKinds = slices.Concat(
@@ -471,10 +489,15 @@ func (s *Store) Domain() domain.Domain {
 		Records: recordKinds,
 		Mounts:  map[string]*engine.Engine{mount.Tokens: s.engine()},
 		Sys:     engine.Administering(impact.Withdraws, revoke.Withdrawing()),
-		Tidy:    []domain.Search{{Job: "tokens", Every: 2 * time.Second, Find: s.dead, WhileHeld: true}, {Job: "tokens", Every: time.Minute, Find: unchosen, WhileHeld: true}},
+		Tidy: []domain.Search{
+			{Job: "tokens", Every: 2 * time.Second, Find: s.dead, WhileHeld: true},
+			{Job: "tokens", Every: 2 * time.Second, Find: s.uncertified, WhileHeld: true},
+			{Job: "tokens", Every: time.Minute, Find: unchosen, WhileHeld: true},
+		},
 		Keep: func(open func(namespace string) bool) {
 			s.callers.Keep(open)
 			s.paths.Keep(open)
+			s.checked.Keep(open)
 		},
 	}
 }

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -50,7 +49,8 @@ func tokenCreate() *cobra.Command {
 		Use: "create", Short: "Create a token", Args: cli.Positional(),
 		Long: `Create a token with a subset of your policies, or with the policies of a token
 role. Unless it is an orphan, the token is revoked with its parent, and also has
-your team roles and groups.`,
+the policies of your entity and groups. It has your team roles only if neither
+--policy nor the role names its policies.`,
 		Example: `  conclave token create --policy billing --ttl 8h
   conclave token create --policy deploy --uses 1 --field token        # prints only the token
   conclave token create --role ci
@@ -118,15 +118,9 @@ func (t *tokenFlags) run(c *cobra.Command, _ []string) error {
 		LeaseDuration uint64   `json:"lease_duration"`
 		Renewable     bool     `json:"renewable"`
 		Type          string   `json:"token_type"`
-		Entity        string   `json:"entity_id"`
-		Inherited     []string `json:"identity_policies"`
 	}
 	if err := cli.Request(cli.IdempotentContext(c), cluster, "write", path, json.RawMessage(input), &made); err != nil {
 		return err
-	}
-	if made.Entity != "" && len(t.in.Policies) > 0 {
-		cli.Warn(c, "besides --policy, this token has the roles and groups of the identity that it acts as ("+cmp.Or(strings.Join(made.Inherited, ", "), "none yet")+
-			"). For a service, see `conclave env token create --help`; an operator can also pass --orphan")
 	}
 	return showLogin(c, loginView{made.Token, made.Accessor, made.Policies, made.LeaseDuration, made.Renewable, made.Type}, t.field)
 }
