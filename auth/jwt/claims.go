@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
+	"github.com/conclave-secrets/conclave/internal/sharedissuer"
 )
 
 // claims are what a token says, once its signature is checked.
@@ -34,6 +35,11 @@ func grant(c claims, config *conclavev1.JWTConfig, r *conclavev1.JWTRole, name s
 	}
 	if err := c.checkBounds(config, r); err != nil {
 		return nil, err
+	}
+	// Last, so that a token without the role's audience learns nothing about the role.
+	issuer, _ := c["iss"].(string)
+	if problem := sharedissuer.Of(config, issuer).Problem(r); problem != "" {
+		return nil, fault.New(fault.Unauthenticated, "an operator must change the role before it accepts logins: %s", problem)
 	}
 	l := auth.Grant(r)
 	l.Until = until

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/sharedissuer"
 )
 
 const (
@@ -213,6 +214,13 @@ func (m *method) writeRole(_ context.Context, call *engine.Call, in *conclavev1.
 	engine.Update(role, in)
 	if role, err = checkRole(role); err != nil {
 		return nil, err
+	}
+	config, _, err := engine.Load(call.Tx, configPath, new(conclavev1.JWTConfig))
+	if err != nil {
+		return nil, err
+	}
+	if problem := sharedissuer.Of(config, "").Problem(role); problem != "" {
+		return nil, fault.New(fault.Invalid, "%s", problem)
 	}
 	return new(conclavev1.JWTEmpty), engine.Store(call.Tx, rolePrefix+call.Path, role)
 }

@@ -56,6 +56,13 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 		}
 		return err
 	}
+	var issuer *conclavev1.JWTConfig
+	if m.Type == "jwt" || m.Type == "oidc" {
+		var err error
+		if issuer, err = i.issuerOf(ctx, at); err != nil {
+			return err
+		}
+	}
 	var secrets atomic.Int64 // by which somebody logs in at the source, and which it does not show
 	few := atOnce
 	if m.Type == "userpass" { // a node computes few hashes of passwords at a time
@@ -80,6 +87,10 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 			t.of, t.route = nil, tokenRoute
 			if err := policy.CheckName(name); err != nil {
 				i.left(path, "a token role name can contain only lowercase letters, digits and - _ . : @")
+				return nil
+			}
+		case "jwt", "oidc":
+			if issuer != nil && i.admitsOtherCustomers(issuer, t) {
 				return nil
 			}
 		case "approle":

@@ -22,7 +22,9 @@ import (
 // They run against servers of 0.7.0, and only read. Each has an upgrade step in the changelog.
 
 // stepChecks run in each namespace.
-var stepChecks = []func(context.Context, *stepSearch){findLenientSchedules, findBroadDenies, findChangedRotationPolicies, findLosingTokens}
+var stepChecks = []func(context.Context, *stepSearch){
+	findLenientSchedules, findBroadDenies, findChangedRotationPolicies, findLosingTokens, findUnboundJWTRoles,
+}
 
 // stepSearch collects the upgrade steps of one namespace.
 type stepSearch struct {
