@@ -48,6 +48,10 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPAuthCo
 	}
 	engine.Update(c.LDAPAuthConfig, in)
 	c.setDefaults()
+	c.AllowInsecure = nil
+	if c.Starttls, err = directory.StartTLS(before, c, in.AllowInsecure, in.Given); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(directory.Check(c, call.Warn), directory.CheckChange(before, c, in), c.check(), auth.CheckTerms(c)); err != nil {
 		return nil, err
 	}
@@ -145,8 +149,16 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 	if !call.VaultAPI && c.Binddn != "" && c.Bindpass+c.ClientTlsKey == "" { // imports ask for this
 		call.Warn("The configuration has no bindpass")
 	}
-	c.Bindpass, c.ClientTlsKey = "", ""
+	c.Bindpass, c.ClientTlsKey, c.AllowInsecure = "", "", directory.AllowInsecure(c)
 	return c.LDAPAuthConfig, err
+}
+
+func suggest(tx engine.Tx) ([]engine.Suggestion, error) {
+	c, _, err := engine.Load(tx, configPath, new(conclavev1.LDAPAuthConfig))
+	if err != nil || !directory.Insecure(c) {
+		return nil, err
+	}
+	return []engine.Suggestion{{Path: configPath, Detail: directory.InsecureDetail}}, nil
 }
 
 func configForm(fields map[string]any) {

@@ -51,6 +51,7 @@ func Engine() engine.Engine {
 	}
 	return engine.Engine{
 		Type: "ldap", Summary: "authenticates users against OpenLDAP or Active Directory", Routes: engine.Administering(impact.Either, routes...),
+		Suggest:  suggest,
 		Importer: &engine.Importer{Put: importAccount, Probe: probe},
 		Records:  engine.Declare(engine.RestoreWithCluster, configPath, "groups/*", "users/*", accountsPrefix+"*"),
 		Auth: engine.Auth{

@@ -235,6 +235,8 @@ func connections(w *world) {
 	}
 	w.configure(fields{"certificate": testca.New(w, "another").PEM(), "bindpass": w.BindPassword})
 	w.rejects("TLS certificate", w.name, w.password)
+	w.configure(fields{"url": "ldap://" + broken, "bindpass": w.BindPassword})
+	w.rejects("set starttls=false and allow_insecure=true", w.name, w.password)
 	w.configure(w.AuthConfig())
 	w.login(w.name)
 

@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/internal/directory"
 )
 
 // vaultSwitches are boolean settings that Vault lacks. An import sets one only when it creates an
@@ -42,7 +43,16 @@ func (i *importer) keepBehavior(path string, theirs proto.Message, found json.Ra
 		case enable("allow_insecure"):
 			i.remark(path, "it connects without verified TLS"+seeChecklist)
 		default:
-			i.remark(path, "it requires verified TLS here, unlike in Vault: if the database has none, add sslmode or tls to its connection_url in Vault, and import with --update")
+			switches["allow_insecure"] = asJSON(false) // an update that clears tls must not disable it
+			i.remark(path, "it requires verified TLS here, unlike in Vault: if the database has none, write tls=false and allow_insecure=true to it, with its password")
+		}
+	case directory.Settings:
+		switch {
+		case !directory.Insecure(m):
+		case enable("allow_insecure"):
+			i.remark(path, "it sends passwords without TLS"+seeChecklist)
+		default:
+			i.remark(path, "it requires TLS here, unlike in Vault: if the directory has none, write starttls=false and allow_insecure=true to it, with its bindpass")
 		}
 	case *conclavev1.JWTConfig:
 		if !m.AllowLoopback && strings.HasPrefix(strings.ToLower(m.OidcDiscoveryUrl+m.JwksUrl), "http://") && enable("allow_http") {

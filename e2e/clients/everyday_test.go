@@ -18,6 +18,7 @@ func TestEverydayClients(t *testing.T) {
 		{name: "vault kv", flows: []string{"vault/kv"}},
 		{name: "vault policy, token, auth", flows: []string{"vault/access"}},
 		{name: "vault secrets, path-help", flows: []string{"vault/mounts"}},
+		{name: "vault write with rejected settings", flows: []string{"vault/rejections"}},
 		{name: "Vault Agent with templates and exec", flows: []string{"vault/agent"}},
 		{name: "vault pki health-check, Vault Agent with certificates", flows: []string{"vault/certificates"}},
 		{name: "vault-client-go", flows: goTest(build(t, "generated", ""))},

@@ -33,6 +33,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err := c.update(in); err != nil {
 		return nil, err
 	}
+	if d.needsDefaultTLS(before.Config, c.Config, in) {
+		c.Config.Tls = true
+	}
 	if err := checkLabels(call, before.Config, c.Config, isNew, ""); err != nil {
 		return nil, err
 	}
@@ -60,9 +63,6 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 		c.Generation++
 	}
 	d.warnIfMoved(call, &connection{DatabaseConnectionRecord: before}, t)
-	if plain := to.Plain(); plain != "" {
-		call.Warn("Passwords are sent to %s without TLS; enable TLS unless the network is trusted", plain)
-	}
 	if err := d.renewed(ctx, call, t, in.VerifyConnection == nil || *in.VerifyConnection); err != nil {
 		return nil, err
 	}

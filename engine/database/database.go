@@ -88,7 +88,7 @@ func (d *databases) routes() []engine.Route {
 	static.Exists = staticRoles.Exists
 	return []engine.Route{
 		config,
-		engine.Handle(engine.Read, configPath+"+", "show a connection", readConfig).Shaped(engine.Changed(configForm, configSchema)).
+		engine.Handle(engine.Read, configPath+"+", "show a connection", d.readConfig).Shaped(engine.Changed(configForm, configSchema)).
 			Affecting(impact.Describe, oneConnection),
 		engine.Handle(engine.Delete, configPath+"+", "delete a connection; its leases can still be revoked", deleteConfig).Freeing().
 			AffectingMount(impact.Configure|impact.Destroy, oneConnection),

@@ -14,7 +14,7 @@ import (
 // Vault's clients compare what they read with what they wrote, so settings read back over HTTP as
 // in Vault. The JSON that gRPC returns keeps the form of the first release.
 
-func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseConfig, error) {
+func (d *databases) readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequest) (*conclavev1.DatabaseConfig, error) {
 	c, err := connectionNamed(call.Tx, call.Path)
 	if err != nil {
 		return nil, err
@@ -22,6 +22,9 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.DatabaseRequ
 	out := proto.CloneOf(c.Config)
 	out.PrivateKey, out.TlsCertificateKey, out.VerifyConnection = "", "", nil
 	out.TlsCertificate, out.TlsCa = redact.PEMKeys(out.TlsCertificate), redact.PEMKeys(out.TlsCa) // a combined PEM file is accepted
+	if d.omitsTLS(c.Config) {
+		out.AllowInsecure = new(true)
+	}
 	if call.VaultAPI {
 		out.VerifyConnection = new(c.Config.VerifyConnection == nil || *c.Config.VerifyConnection)
 	}

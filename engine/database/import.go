@@ -65,7 +65,8 @@ func keepRotationTime(call *engine.Call, r *peerv1.DatabaseStaticRecord, last st
 
 // NeedsAllowInsecure reports whether a connection would verify more here than in Vault.
 func NeedsAllowInsecure(c *conclavev1.DatabaseConfig) bool {
-	return (&databases{drivers: drivers}).needsAllowInsecure(c)
+	d := &databases{drivers: drivers}
+	return d.omitsTLS(c) || d.needsAllowInsecure(c)
 }
 
 func (d *databases) needsAllowInsecure(c *conclavev1.DatabaseConfig) bool {
@@ -89,7 +90,7 @@ func (d *databases) suggest(tx engine.Tx) (all []engine.Suggestion, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if c.Config.GetAllowInsecure() && d.needsAllowInsecure(c.Config) {
+		if d.omitsTLS(c.Config) || c.Config.GetAllowInsecure() && d.needsAllowInsecure(c.Config) {
 			all = append(all, engine.Suggestion{Path: "config/" + name, Detail: "sends passwords without verified TLS", Fix: "allow_insecure=false"})
 		}
 	}

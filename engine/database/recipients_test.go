@@ -100,16 +100,3 @@ func TestPendingPasswordStaysWithItsServer(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-// Vault's clients name no TLS for Redis, and then passwords can be read on the way.
-func TestPlainConnectionsAreNamed(t *testing.T) {
-	t.Parallel()
-	for host, want := range map[string]int{"db.example": 1, "127.0.0.1": 0, "localhost": 0} {
-		c := &engine.Call{Path: "db", Tx: new(enginetest.State).Begin()}
-		d := &databases{drivers: drivers, pools: newPools()}
-		_, err := d.writeConfig(t.Context(), c, &conclavev1.DatabaseConfig{PluginName: "redis", Host: host, AllowedRoles: []string{"*"}, VerifyConnection: new(bool)})
-		if err != nil || len(c.Warnings) != want {
-			t.Errorf("%s: %q, %v", host, c.Warnings, err)
-		}
-	}
-}

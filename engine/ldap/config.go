@@ -118,6 +118,10 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPConfig
 	engine.Update(c, in)
 	c.Bindpass = cmp.Or(in.Bindpass, r.Password) // an empty value must not erase a password that nobody else knows
 	setDefaults(c)
+	c.AllowInsecure = nil
+	if c.Starttls, err = directory.StartTLS(before, c, in.AllowInsecure, in.Given); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(checkConfig(call, c), directory.CheckChange(before, c, in), checkLabels(call, before, c, exists)); err != nil {
 		return nil, err
 	}
@@ -184,7 +188,16 @@ func readConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*c
 		call.Warn("The configuration has no bindpass")
 	}
 	t.Config.ClientTlsKey, t.Config.LastBindPasswordRotation = "", timeText(t.Rotated)
+	t.Config.AllowInsecure = directory.AllowInsecure(t.Config)
 	return t.Config, nil
+}
+
+func suggest(tx engine.Tx) ([]engine.Suggestion, error) {
+	r, _, err := loadAccount(tx, configPath)
+	if err != nil || !directory.Insecure(r.Config) {
+		return nil, err
+	}
+	return []engine.Suggestion{{Path: configPath, Detail: directory.InsecureDetail}}, nil
 }
 
 func configForm(fields map[string]any) {

@@ -44,7 +44,7 @@ const (
 func Engine() engine.Engine {
 	return engine.Engine{
 		Type: "ldap", Summary: "dynamic accounts and password rotation for OpenLDAP and Active Directory", Routes: routes(),
-		Due: due, Credentials: inventory(), Importer: &engine.Importer{Probe: probe},
+		Due: due, Suggest: suggest, Credentials: inventory(), Importer: &engine.Importer{Probe: probe},
 		Records: slices.Concat(
 			engine.Declare(engine.RestoreCredential, configPath, staticPrefix+"*"),
 			engine.Declare(engine.RestoreWithMount, rolePrefix+"*", deletedConfigPath, ownerPrefix+"*", engine.DuePattern, engine.RemainderPattern, engine.AlarmPattern),

@@ -53,6 +53,11 @@ func writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.LDAPStat
 	if err := cmp.Or(checkStatic(r.Role), checkLabels(call, before, r.Role, exists)); err != nil {
 		return nil, err
 	}
+	if !exists && !imported {
+		if r.Dn, err = t.claim(ctx, call, r.Role); err != nil {
+			return nil, err
+		}
+	}
 	path := staticPrefix + call.Path
 	if r.Role.RotationPeriod != before.RotationPeriod {
 		schedule(call.Tx, path, r, cmp.Or(r.Rotated, call.Now.Unix())+int64(r.Role.RotationPeriod))
@@ -60,13 +65,8 @@ func writeStatic(ctx context.Context, call *engine.Call, in *conclavev1.LDAPStat
 	if imported {
 		return new(conclavev1.Nothing), t.takeOver(ctx, call, r, in)
 	}
-	if !exists {
-		if r.Dn, err = t.claim(ctx, call, r.Role); err != nil {
-			return nil, err
-		}
-		if skip := cmp.Or(in.SkipImportRotation, &t.Config.SkipStaticRoleImportRotation); !*skip {
-			return new(conclavev1.Nothing), beginRotation(ctx, call, path, r)
-		}
+	if skip := cmp.Or(in.SkipImportRotation, &t.Config.SkipStaticRoleImportRotation); !exists && !*skip {
+		return new(conclavev1.Nothing), beginRotation(ctx, call, path, r)
 	}
 	return new(conclavev1.Nothing), engine.Store(call.Tx, path, r)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -31,12 +32,18 @@ type Conn struct {
 	Server string
 }
 
+var errStartTLS = errors.New("StartTLS failed")
+
 func unreachable(err error) error {
 	if blocked, ok := errors.AsType[*fault.Error](err); ok {
 		return fault.Wrap(err, fault.Precondition, "cannot connect to the directory: %s", blocked.Msg)
 	}
 	if strings.Contains(err.Error(), "x509:") { // the library does not wrap the error of StartTLS
 		return fault.Wrap(err, fault.Precondition, "cannot verify the directory's TLS certificate; check its expiration, the host name in url, and the CA in certificate")
+	}
+	if errors.Is(err, errStartTLS) {
+		return fault.Wrap(err, fault.Unavailable, "cannot connect to the directory with StartTLS; "+
+			"enable it there, use ldaps://, or set starttls=false and allow_insecure=true"+seeLog)
 	}
 	return fault.Wrap(err, fault.Unavailable, "cannot connect to the directory; check url and the TLS settings"+seeLog)
 }
@@ -74,7 +81,7 @@ func (one server) dial(ctx context.Context, s Settings, loopback bool) (*goldap.
 	if !one.ldaps && s.GetStarttls() {
 		if err := conn.StartTLS(config); err != nil {
 			_ = conn.Close()
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", errStartTLS, err)
 		}
 	}
 	return conn, nil

@@ -105,10 +105,7 @@ func Check(s Settings, warn func(format string, args ...any)) error {
 	if max(s.GetConnectionTimeout(), s.GetRequestTimeout()) > 3600 {
 		return fault.New(fault.Invalid, "connection_timeout and request_timeout must be at most 1h")
 	}
-	switch {
-	case !Encrypted(s):
-		warn("Passwords are sent to the directory without encryption; use ldaps:// or set starttls=true")
-	case s.GetInsecureTls():
+	if s.GetInsecureTls() {
 		warn("The directory's certificate is not verified; set certificate instead of insecure_tls")
 	}
 	return nil

@@ -27,8 +27,10 @@ type LDAPAuthConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ldaps:// or ldap:// URLs of the directory servers, separated by commas. They are tried in order.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Upgrades ldap:// connections to TLS.
+	// Upgrades ldap:// connections to TLS. It is the default for a server on another machine.
 	Starttls bool `protobuf:"varint,2,opt,name=starttls,proto3" json:"starttls,omitempty"`
+	// Sends passwords to an ldap:// server on another machine without TLS. It stays set until the configuration uses TLS.
+	AllowInsecure *bool `protobuf:"varint,29,opt,name=allow_insecure,json=allowInsecure,proto3,oneof" json:"allow_insecure,omitempty"`
 	// Skips the verification of the server's certificate.
 	InsecureTls bool `protobuf:"varint,3,opt,name=insecure_tls,json=insecureTls,proto3" json:"insecure_tls,omitempty"`
 	// The CA certificates of the servers, in PEM format. Empty uses the system's.
@@ -147,6 +149,13 @@ func (x *LDAPAuthConfig) GetUrl() string {
 func (x *LDAPAuthConfig) GetStarttls() bool {
 	if x != nil {
 		return x.Starttls
+	}
+	return false
+}
+
+func (x *LDAPAuthConfig) GetAllowInsecure() bool {
+	if x != nil && x.AllowInsecure != nil {
+		return *x.AllowInsecure
 	}
 	return false
 }
@@ -637,10 +646,11 @@ var File_conclave_v1_auth_ldap_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_auth_ldap_proto_rawDesc = "" +
 	"\n" +
-	"\x1bconclave/v1/auth_ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\x82\x0f\n" +
+	"\x1bconclave/v1/auth_ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xc1\x0f\n" +
 	"\x0eLDAPAuthConfig\x12\x1a\n" +
 	"\x03url\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1a\n" +
-	"\bstarttls\x18\x02 \x01(\bR\bstarttls\x12!\n" +
+	"\bstarttls\x18\x02 \x01(\bR\bstarttls\x12*\n" +
+	"\x0eallow_insecure\x18\x1d \x01(\bH\x00R\rallowInsecure\x88\x01\x01\x12!\n" +
 	"\finsecure_tls\x18\x03 \x01(\bR\vinsecureTls\x12*\n" +
 	"\vcertificate\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\vcertificate\x120\n" +
 	"\x0fclient_tls_cert\x18\x05 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\rclientTlsCert\x122\n" +
@@ -673,7 +683,7 @@ const file_conclave_v1_auth_ldap_proto_rawDesc = "" +
 	"\rmax_page_size\x18\x19 \x01(\x05R\vmaxPageSize\x12`\n" +
 	"\x13dereference_aliases\x18\x1a \x01(\tB/\xa8\xb2\x19\x01\xba\xb2\x19\x05never²\x19\x1enever finding searching alwaysR\x12dereferenceAliases\x120\n" +
 	"\x14case_sensitive_names\x18\x1b \x01(\bR\x12caseSensitiveNames\x123\n" +
-	"\x0edeny_null_bind\x18\x1c \x01(\bB\b\xba\xb2\x19\x04trueH\x00R\fdenyNullBind\x88\x01\x01\x12\x1b\n" +
+	"\x0edeny_null_bind\x18\x1c \x01(\bB\b\xba\xb2\x19\x04trueH\x01R\fdenyNullBind\x88\x01\x01\x12\x1b\n" +
 	"\ttoken_ttl\x18\x1e \x01(\x04R\btokenTtl\x12\"\n" +
 	"\rtoken_max_ttl\x18\x1f \x01(\x04R\vtokenMaxTtl\x123\n" +
 	"\x16token_explicit_max_ttl\x18  \x01(\x04R\x13tokenExplicitMaxTtl\x12!\n" +
@@ -685,6 +695,7 @@ const file_conclave_v1_auth_ldap_proto_rawDesc = "" +
 	"\n" +
 	"token_type\x18& \x01(\tB\x1d\xa8\xb2\x19\x01²\x19\x15default service batchR\ttokenType\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:}\x9a\xb2\x19\x0ealias_metadata\x9a\xb2\x19\x1adisable_automated_rotation\x9a\xb2\x19\x0fpassword_policy\x9a\xb2\x19\frotation_url\x9a\xb2\x19\x06schema\x9a\xb2\x19\x1cuse_pre111_group_cn_behaviorB\x11\n" +
+	"\x0f_allow_insecureB\x11\n" +
 	"\x0f_deny_null_bind\"X\n" +
 	"\tLDAPGroup\x12 \n" +
 	"\bpolicies\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\bpolicies\x12\x1a\n" +

@@ -70,14 +70,14 @@ type DatabaseConfig struct {
 	TlsServerName string `protobuf:"bytes,24,opt,name=tls_server_name,json=tlsServerName,proto3" json:"tls_server_name,omitempty"`
 	// Disables verification of the server's certificate.
 	TlsSkipVerify bool `protobuf:"varint,25,opt,name=tls_skip_verify,json=tlsSkipVerify,proto3" json:"tls_skip_verify,omitempty"`
-	// Gives a connection_url without a TLS mode the meaning that it has in Vault: sslmode=prefer for PostgreSQL, and no
-	// TLS for MySQL. An import sets it.
+	// Gives a connection without a TLS mode the meaning that it has in Vault: sslmode=prefer for PostgreSQL, and no TLS
+	// for other databases. An import sets it.
 	AllowInsecure *bool `protobuf:"varint,26,opt,name=allow_insecure,json=allowInsecure,proto3,oneof" json:"allow_insecure,omitempty"`
 	// The host of a Redis server, instead of connection_url.
 	Host string `protobuf:"bytes,30,opt,name=host,proto3" json:"host,omitempty"`
 	// The port of a Redis server.
 	Port uint32 `protobuf:"varint,31,opt,name=port,proto3" json:"port,omitempty"`
-	// Connects to a Redis server with TLS.
+	// Connects to Redis or MongoDB with TLS. It is the default for a server on another machine.
 	Tls bool `protobuf:"varint,32,opt,name=tls,proto3" json:"tls,omitempty"`
 	// The write concern of MongoDB in JSON, such as {"wmode": "majority", "wtimeout": 5000}. A majority is always required.
 	WriteConcern string `protobuf:"bytes,33,opt,name=write_concern,json=writeConcern,proto3" json:"write_concern,omitempty"`

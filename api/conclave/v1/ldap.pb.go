@@ -28,8 +28,10 @@ type LDAPConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ldaps:// or ldap:// URLs of the directory servers, separated by commas. They are tried in order.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// Upgrades ldap:// connections to TLS.
+	// Upgrades ldap:// connections to TLS. It is the default for a server on another machine.
 	Starttls bool `protobuf:"varint,2,opt,name=starttls,proto3" json:"starttls,omitempty"`
+	// Sends passwords to an ldap:// server on another machine without TLS. It stays set until the configuration uses TLS.
+	AllowInsecure *bool `protobuf:"varint,24,opt,name=allow_insecure,json=allowInsecure,proto3,oneof" json:"allow_insecure,omitempty"`
 	// Skips the verification of the server's certificate.
 	InsecureTls bool `protobuf:"varint,3,opt,name=insecure_tls,json=insecureTls,proto3" json:"insecure_tls,omitempty"`
 	// The CA certificates of the servers, in PEM format. Empty uses the system's.
@@ -119,6 +121,13 @@ func (x *LDAPConfig) GetUrl() string {
 func (x *LDAPConfig) GetStarttls() bool {
 	if x != nil {
 		return x.Starttls
+	}
+	return false
+}
+
+func (x *LDAPConfig) GetAllowInsecure() bool {
+	if x != nil && x.AllowInsecure != nil {
+		return *x.AllowInsecure
 	}
 	return false
 }
@@ -753,11 +762,12 @@ var File_conclave_v1_ldap_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_ldap_proto_rawDesc = "" +
 	"\n" +
-	"\x16conclave/v1/ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xa5\v\n" +
+	"\x16conclave/v1/ldap.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\"\xe4\v\n" +
 	"\n" +
 	"LDAPConfig\x12\x1a\n" +
 	"\x03url\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x03url\x12\x1a\n" +
-	"\bstarttls\x18\x02 \x01(\bR\bstarttls\x12!\n" +
+	"\bstarttls\x18\x02 \x01(\bR\bstarttls\x12*\n" +
+	"\x0eallow_insecure\x18\x18 \x01(\bH\x00R\rallowInsecure\x88\x01\x01\x12!\n" +
 	"\finsecure_tls\x18\x03 \x01(\bR\vinsecureTls\x12*\n" +
 	"\vcertificate\x18\x04 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\vcertificate\x120\n" +
 	"\x0fclient_tls_cert\x18\x05 \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\rclientTlsCert\x122\n" +
@@ -782,7 +792,8 @@ const file_conclave_v1_ldap_proto_rawDesc = "" +
 	"\vsensitivity\x18\x17 \x01(\tB\x04\xa8\xb2\x19\x01R\vsensitivity\x12\x1a\n" +
 	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given:\xb5\x02\x9a\xb2\x19\x16anonymous_group_search\x9a\xb2\x19\x14case_sensitive_names\x9a\xb2\x19\x0edeny_null_bind\x9a\xb2\x19\x13dereference_aliases\x9a\xb2\x19\x1adisable_automated_rotation\x9a\xb2\x19\n" +
 	"discoverdn\x9a\xb2\x19\x1benable_samaccountname_login\x9a\xb2\x19\tgroupattr\x9a\xb2\x19\agroupdn\x9a\xb2\x19\vgroupfilter\x9a\xb2\x19\rmax_page_size\x9a\xb2\x19\x1cuse_pre111_group_cn_behavior\x9a\xb2\x19\x10use_token_groups\x9a\xb2\x19\n" +
-	"userfilter\x9a\xb2\x19\x11username_as_alias\">\n" +
+	"userfilter\x9a\xb2\x19\x11username_as_aliasB\x11\n" +
+	"\x0f_allow_insecure\">\n" +
 	"\x15LDAPRotateRootRequest\x12%\n" +
 	"\x0ewithout_backup\x18\x01 \x01(\bR\rwithoutBackup\"\xcb\x03\n" +
 	"\x0eLDAPStaticRole\x12$\n" +
@@ -861,6 +872,7 @@ func file_conclave_v1_ldap_proto_init() {
 		return
 	}
 	file_conclave_v1_options_proto_init()
+	file_conclave_v1_ldap_proto_msgTypes[0].OneofWrappers = []any{}
 	file_conclave_v1_ldap_proto_msgTypes[2].OneofWrappers = []any{}
 	file_conclave_v1_ldap_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}

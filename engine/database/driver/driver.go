@@ -26,6 +26,9 @@ type Driver struct {
 	// Check finds what is wrong with a connection before it is stored, and returns who would get
 	// its password. It asks no server.
 	Check func(s *Settings) (Recipients, error)
+	// OmitsTLS reports whether valid settings neither enable nor disable TLS. Only a driver that
+	// then connects without TLS has it, and the engine stores the default for such a driver.
+	OmitsTLS func(s *Settings) bool
 	// Details returns where applications find the database. It asks no server.
 	Details func(s *Settings) (*Details, error)
 	// AtOnce is how many accounts can change concurrently. 0 means one.

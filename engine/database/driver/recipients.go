@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net"
-	"net/netip"
+
+	"github.com/conclave-secrets/conclave/internal/loopback"
 )
 
 // Recipients are the servers that get the password of a connection, by host:port, with the TLS that
@@ -22,20 +23,14 @@ func (r Recipients) Within(before Recipients) bool {
 	return true
 }
 
-// Plain names a server on another machine that gets the password without TLS, if there is one.
-func (r Recipients) Plain() string {
-	for address, how := range r {
-		if host, _, _ := net.SplitHostPort(address); how == nil && !Loopback(host) {
-			return address
+// HasRemote reports whether one of the servers is on another machine.
+func (r Recipients) HasRemote() bool {
+	for address := range r {
+		if host, _, _ := net.SplitHostPort(address); !loopback.Is(host) {
+			return true
 		}
 	}
-	return ""
-}
-
-// Loopback reports whether a host is this machine.
-func Loopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return false
 }
 
 // anybody reports whether whoever answers at an address gets the password.

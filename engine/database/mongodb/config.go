@@ -114,7 +114,7 @@ func (c *config) setTLS() error {
 		c.tls.InsecureSkipVerify = c.tls.InsecureSkipVerify || insecure
 	}
 	if c.tls != nil && is("false") {
-		return fault.New(fault.Invalid, "connection_url disables TLS, but another setting enables it; remove one of them")
+		return fault.New(fault.Invalid, "connection_url disables TLS, but another setting enables it; remove one of them, or set tls=false")
 	}
 	return nil
 }
@@ -151,6 +151,11 @@ func recipients(s *driver.Settings) (driver.Recipients, error) {
 		to[host] = c.tls
 	}
 	return to, nil
+}
+
+func omitsTLS(s *driver.Settings) bool {
+	c, err := parse(s)
+	return err == nil && c.tls == nil && c.options["tls"]+c.options["ssl"] == ""
 }
 
 func details(s *driver.Settings) (*driver.Details, error) {

@@ -69,5 +69,5 @@ func explain(err error) error {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return fault.From(err)
 	}
-	return fault.New(fault.Unavailable, "MongoDB: the connection to the server failed; check its address, and whether it uses TLS")
+	return fault.New(fault.Unavailable, "MongoDB: the connection to the server failed; check its address, and set tls=false if it does not use TLS")
 }

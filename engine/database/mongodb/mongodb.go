@@ -21,7 +21,7 @@ func Driver() *driver.Driver {
 		UserName:      `{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | replace "." "-" | truncate 100 }}`,
 		MaxName:       256,
 		KeepsSessions: true, IgnoresRotation: true,
-		Check: recipients, Details: details, CheckStatements: checkStatements, Open: open,
+		Check: recipients, OmitsTLS: omitsTLS, Details: details, CheckStatements: checkStatements, Open: open,
 	}
 }
 

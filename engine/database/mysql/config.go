@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/loopback"
 )
 
 // These stand for the account of a connection while its URL is parsed, so that it may have any
@@ -62,7 +63,7 @@ func configure(s *driver.Settings) (*mysql.Config, error) {
 		return nil, errPlain
 	case s.TLS != nil:
 		c.TLS, c.AllowFallbackToPlaintext = s.TLS.Clone(), false
-	case mode == "" && !s.AllowInsecure && !driver.Loopback(host):
+	case mode == "" && !s.AllowInsecure && !loopback.Is(host):
 		c.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
 	if c.TLS != nil && c.TLS.ServerName == "" {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/database/driver"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/loopback"
 )
 
 // These stand for the account of a connection while its URL is parsed, so that it may have any
@@ -67,7 +68,7 @@ func configure(s *driver.Settings) (*pgx.ConnConfig, error) {
 	}
 	c, err := pgx.ParseConfig(with(text, more))
 	if err == nil && !given(text, "sslmode") {
-		remote := slices.ContainsFunc(hosts(c), func(host string) bool { return !driver.Loopback(host) })
+		remote := slices.ContainsFunc(hosts(c), func(host string) bool { return !loopback.Is(host) })
 		switch {
 		case s.TLS == nil && (s.AllowInsecure || !remote):
 			more["sslmode"] = "prefer"

@@ -68,7 +68,7 @@ func explain(err error) error {
 	case untrusted:
 		return fault.New(fault.Precondition, "Redis: the server's certificate is not trusted; set tls_ca to the CA that issued it")
 	case plain:
-		return fault.New(fault.Precondition, "Redis: the server does not use TLS on this port")
+		return fault.New(fault.Precondition, "Redis: the server does not use TLS on this port; enable TLS there, or set tls=false")
 	case answered:
 		return fault.New(fault.Precondition, "Redis: the server returned an error; see its log")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):

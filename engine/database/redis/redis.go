@@ -28,6 +28,7 @@ func Driver() *driver.Driver {
 			address, err := addressOf(s)
 			return driver.Recipients{address: s.TLS}, err
 		},
+		OmitsTLS: func(s *driver.Settings) bool { return s.TLS == nil },
 		Details: func(s *driver.Settings) (*driver.Details, error) {
 			address, err := addressOf(s)
 			if s.TLS != nil {

@@ -80,7 +80,7 @@ func (s *server) dial(ctx context.Context, network, address string) (net.Conn, e
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		if errors.Is(err, context.DeadlineExceeded) { // one without TLS waits for more
-			err = fault.New(fault.Unavailable, "Redis: the TLS handshake timed out; the server may not use TLS on this port")
+			err = fault.New(fault.Unavailable, "Redis: the TLS handshake timed out; the server may not use TLS on this port; enable TLS there, or set tls=false")
 		}
 		return nil, err
 	}
