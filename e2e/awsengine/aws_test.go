@@ -192,6 +192,22 @@ func TestKeysOfOthersAreLeftAlone(t *testing.T) {
 	})
 }
 
+// Running the setup again replaced the only copy of the rotated key.
+func TestRotatedKeyIsReplacedOnlyByOneThatWorks(t *testing.T) {
+	inVirtualTime(t, func(s *stage) {
+		for range 2 {
+			s.write("aws/config/rotate-root", `{"without_backup": true}`)
+			s.fails(engine.Write, "aws/config/root", toJSON(s.aws.Config()), "has retired")
+		}
+		// That is also how the retired key looks after a rotation by 0.7.0.
+		s.fails(engine.Write, "aws/config/root", `{"access_key": "unknown", "secret_key": "unknown"}`, "omit access_key")
+		s.write("aws/config/root", `{"region": "eu-west-1"}`)
+		s.revoke(s.get("creds/user", ""))
+		key := s.aws.AddKey("admin")
+		s.write("aws/config/root", toJSON(map[string]any{"access_key": key.AccessKeyID, "secret_key": key.SecretAccessKey}))
+	})
+}
+
 func TestFederation(t *testing.T) {
 	inVirtualTime(t, func(s *stage) {
 		settings := `{"access_key": "", "secret_key": "", "role_arn": "` + s.aws.Add("role", "/", "conclave") + `"}`

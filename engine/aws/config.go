@@ -21,7 +21,7 @@ import (
 
 func (b *backend) configRoutes() []engine.Route {
 	return []engine.Route{
-		engine.Handle(engine.Write, rootPath, "configure the credentials that the engine uses", writeRoot).AffectingMount(impact.Configure, rootPath).
+		engine.Handle(engine.Write, rootPath, "configure the credentials that the engine uses", b.writeRoot).AffectingMount(impact.Configure, rootPath).
 			Disclosing("Sends signed requests or a federation token to the configured AWS endpoints."),
 		engine.Handle(engine.Read, rootPath, "read the configuration", readRoot).Shaped(awsaccount.WithoutSecret).Affecting(impact.Describe, rootPath),
 		engine.Handle(engine.Write, "config/rotate-root", "rotate the access key that the engine uses", b.rotateRoot).
@@ -52,7 +52,7 @@ func (b *backend) connect(call *engine.Call) (*awsaccount.Clients, *conclavev1.A
 	return clients, config, err
 }
 
-func writeRoot(_ context.Context, call *engine.Call, in *conclavev1.AWSEngineConfig) (*conclavev1.Nothing, error) {
+func (b *backend) writeRoot(ctx context.Context, call *engine.Call, in *conclavev1.AWSEngineConfig) (*conclavev1.Nothing, error) {
 	k, err := loadKeys(call.Tx, rootPath)
 	if err != nil {
 		return nil, err
@@ -68,6 +68,9 @@ func writeRoot(_ context.Context, call *engine.Call, in *conclavev1.AWSEngineCon
 		return nil, err
 	}
 	if !k.exists() || config.AccessKey != before.AccessKey || config.SecretKey != before.SecretKey {
+		if err := b.checkReplacement(ctx, call, k, config); err != nil {
+			return nil, err
+		}
 		if k.Step != "" {
 			call.Warn("The rotation in progress is canceled; delete the access keys that the engine's IAM user no longer needs")
 		}
@@ -79,6 +82,30 @@ func writeRoot(_ context.Context, call *engine.Call, in *conclavev1.AWSEngineCon
 	}
 	config.AccessKey, config.SecretKey, k.Config = "", "", config
 	return new(conclavev1.Nothing), k.save(call)
+}
+
+// checkReplacement lets only a working key replace one that a rotation has created, because nobody
+// else has that.
+func (b *backend) checkReplacement(ctx context.Context, call *engine.Call, k *keys, config *conclavev1.AWSEngineConfig) error {
+	const fix = "omit access_key and secret_key to keep the rotated key, or write a new key"
+	switch {
+	case k.Rotated == 0, config.AccessKey == "":
+		return nil
+	case config.AccessKey == k.OriginalKey, config.AccessKey == k.Previous.GetId(): // AWS accepts a deleted key for a while
+		return invalid("access_key is a key that rotate-root has retired; %s", fix)
+	}
+	clients, err := b.network.Connect(call, rootPath, config, config.Region)
+	if err != nil {
+		return err
+	}
+	_, err = awsaccount.Ask(ctx, call, "replacement", func(ctx context.Context) (aws.Principal, error) {
+		user, err := awaitKey(ctx, clients, &peerv1.AWSEngineKey{Id: config.AccessKey, Secret: config.SecretKey}, verifyPatience)
+		if err != nil {
+			return user, fault.Wrap(err, fault.Invalid, "access_key would replace the key of rotate-root, and does not work: %s; %s", fault.From(err).Msg, fix)
+		}
+		return user, nil
+	})
+	return err
 }
 
 func readRoot(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AWSEngineConfig, error) {
@@ -137,6 +164,9 @@ func (b *backend) beginRoot(ctx context.Context, call *engine.Call, k *keys, bac
 		if !slices.Contains([]string{k.Current.Id, k.Pending.GetId(), k.Previous.GetId()}, id) {
 			return fault.New(fault.Precondition, "the IAM user %s has a second access key, and AWS allows no third; delete %s first", user.Name(), id)
 		}
+	}
+	if k.Rotated == 0 { // scripts know only this key
+		k.OriginalKey = k.Current.Id
 	}
 	k.Arn, k.Backup = user.String(), backup
 	return k.begin(call, true)

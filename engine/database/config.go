@@ -59,6 +59,9 @@ func (d *databases) writeConfig(ctx context.Context, call *engine.Call, in *conc
 	if err := d.keepPassword(c, before, to, in.Password != "", call.Options); err != nil {
 		return nil, err
 	}
+	if err := t.checkReplacement(ctx, call, before); err != nil {
+		return nil, err
+	}
 	if !isNew && in.Password != "" && in.Password != before.Current.Password {
 		c.Generation++
 	}

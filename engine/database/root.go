@@ -49,6 +49,28 @@ func (d *databases) rotateRoot(ctx context.Context, call *engine.Call, in *concl
 	return empty(), nil
 }
 
+// checkReplacement lets only a working login replace a password of rotateRoot, whatever
+// verify_connection says.
+func (t *target) checkReplacement(ctx context.Context, call *engine.Call, before *peerv1.DatabaseConnectionRecord) error {
+	losesCurrent := before.Rotated != 0 && t.Current.Password != before.Current.Password
+	losesPending := before.Pending != nil && t.Pending == nil
+	if !losesCurrent && !losesPending {
+		return nil
+	}
+	_, err := engine.Ask(ctx, call, "replacement", func(ctx context.Context) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		server, err := t.dialAs(ctx, t.Current, 0)
+		if err != nil {
+			return struct{}{}, fault.Wrap(err, fault.Invalid, "this login would replace the password of rotate-root, and does not work: %s; "+
+				"omit password to keep the rotated one, or set a new password in the database first and write that", fault.From(err).Msg)
+		}
+		server.Close()
+		return struct{}{}, nil
+	})
+	return err
+}
+
 // settleRoot asks the database which password it has. An archive that was saved during a rotation
 // knows both, and after its restore nobody else finishes that.
 func (d *databases) settleRoot(ctx context.Context, call *engine.Call, c *connection) error {

@@ -108,7 +108,7 @@ func findOne(conn *directory.Conn, base, attribute, value string) (string, error
 	return entries[0].DN, nil
 }
 
-func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPConfig) (*conclavev1.Nothing, error) {
+func writeConfig(ctx context.Context, call *engine.Call, in *conclavev1.LDAPConfig) (*conclavev1.Nothing, error) {
 	r, exists, err := loadAccount(call.Tx, configPath)
 	if err != nil {
 		return nil, err
@@ -125,13 +125,13 @@ func writeConfig(_ context.Context, call *engine.Call, in *conclavev1.LDAPConfig
 	if err := cmp.Or(checkConfig(call, c), directory.CheckChange(before, c, in), checkLabels(call, before, c, exists)); err != nil {
 		return nil, err
 	}
+	if err := checkReplacement(ctx, call, c); err != nil {
+		return nil, err
+	}
 	if r.Destination != directory.Destination(c) || directory.BindName(before) != directory.BindName(c) {
 		r.Dn, r.Pending, r.Previous, r.Destination = "", nil, "", directory.Destination(c)
 	}
 	if c.Bindpass != r.Password {
-		if r.Rotated != 0 {
-			call.Warn("The password that Conclave had set for binddn was replaced with bindpass")
-		}
 		r.Password, r.Previous, r.Rotated, r.Rejected, r.Warning = c.Bindpass, "", 0, false, ""
 		r.Generation++
 	}

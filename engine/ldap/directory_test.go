@@ -236,10 +236,16 @@ func rootRotation(w *world) {
 	}
 	w.Succeeds(write, "ldap/config", fields{"binddn": name, "bindpass": w.password})
 	w.FailsWith("snapshot", write, "ldap/rotate-root", nil)
+	setup := w.EngineConfig()
+	setup["binddn"], setup["bindpass"] = name, w.password
 	for range 3 { // each needs the password of the one before
 		w.Succeeds(write, "ldap/rotate-root", fields{"without_backup": true})
+		w.FailsWith("omit bindpass", write, "ldap/config", setup) // it replaced the only working password
 	}
 	w.expect("the original password is revoked", !w.Accepts(w.dn, w.password))
+	w.Succeeds(engine.Delete, "ldap/config", nil)
+	w.FailsWith("omit bindpass", write, "ldap/config", setup) // leases still need the rotated one
+	w.Succeeds(write, "ldap/config", w.EngineConfig())
 }
 
 func dynamicAccount(w *world) {
