@@ -101,6 +101,24 @@ func TestNamespacesAndPaging(t *testing.T) {
 	v.get("secrets").follow(paths[0]).shows("kv get --mount apps/kv 00 --namespace team").follow("Edit").submit("Save", "Value of key", "new").shows("version 2")
 }
 
+// The forms that delete a mount or namespace destroyed its protected keys.
+func TestDeletionsSpareProtectedKeys(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.write("sys/namespaces/team", nil)
+	for _, namespace := range []string{"", "team/"} {
+		w.write(namespace+"sys/mounts/crypt", fields{"type": "transit"})
+		w.write(namespace+"crypt/keys/orders", nil)
+	}
+	v := w.asRoot()
+	for form, key := range map[string]string{"sys/mounts/crypt": "crypt/keys/orders", "sys/namespaces/team": "team/crypt/keys/orders"} {
+		v.get("mounts/form?verb=delete&path=" + form).submit("Delete").shows("deletion is not allowed: " + key)
+		w.write(key+"/config", fields{"deletion_allowed": true})
+		v.get("mounts/form?verb=delete&path=" + form).submit("Delete").hides("transit keys")
+	}
+	v.get("mounts").hides("crypt/")
+}
+
 // The write of a PKI role replaces it, although its message can tell which fields were given.
 func TestGeneratedFormsKeepOtherFields(t *testing.T) {
 	t.Parallel()

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/protectedkeys"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -138,6 +139,9 @@ func (g generated) save(page *view.Page, form *view.Form) error {
 	if err := checkOutlivesSession(g.route, in); err != nil {
 		return err
 	}
+	if err := g.checkProtectedKeys(path, in); err != nil {
+		return err
+	}
 	out, err := g.sendIfUnchanged(verb, path, in)
 	if isStale(err) && g.hasRead() {
 		page.Actions = view.Cell{view.Button("Edit its settings", formLink(verb, path))}
@@ -155,6 +159,23 @@ func (g generated) save(page *view.Page, form *view.Form) error {
 		return g.finish(nil, form.Cancel, "Deleted %s.", path)
 	}
 	return g.finish(nil, link("mounts/object", "path", path), "The %s of %s succeeded.", verb, path)
+}
+
+// checkProtectedKeys rejects the deletion of a mount or namespace that would destroy such keys.
+func (g generated) checkProtectedKeys(path string, in fields) error {
+	if g.route.Verb != "delete" {
+		return nil
+	}
+	cluster := protectedkeys.Cluster(g.callInto)
+	switch {
+	case strings.HasSuffix(g.route.Template, "sys/mounts/{path}"):
+		namespace, mount, _ := strings.Cut(path, "sys/mounts/")
+		return cluster.CheckMount(namespace, strings.Trim(mount, "/"))
+	case strings.HasSuffix(g.route.Template, "sys/namespaces/{path}"):
+		parent, name, _ := strings.Cut(path, "sys/namespaces/")
+		return unlessMissing(cluster.CheckNamespace(parent, name, string(encode(in["force"])) == "true"))
+	}
+	return nil
 }
 
 // renew replaces a saved form. An action keeps its input, so that the person can vary it.

@@ -125,9 +125,16 @@ func required(metadata []string) (flags string) {
 func mountDisable() *cobra.Command {
 	return cli.WithYes(&cobra.Command{
 		Use: "disable PATH", Short: "Disable a secrets engine and delete its data", Args: cli.Positional("PATH"), ValidArgsFunction: completeMounts,
+		Long: `Disable a secrets engine and delete its data.
+
+The command fails for a transit mount that has a key whose deletion is not
+allowed, or a deleted key in its waiting period. Delete those keys first.`,
 		Example: "  conclave mount disable team",
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
 			path := cli.TrimSlash(args[0])
+			if err := cli.ProtectedKeys(c).CheckMount("", path); err != nil {
+				return err
+			}
 			content, err := countSecrets(c, cluster.KV(path))
 			if err != nil {
 				return err

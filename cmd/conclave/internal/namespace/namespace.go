@@ -167,7 +167,9 @@ func namespaceDelete() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a namespace and destroy its encryption keys", Args: cli.Positional("NAME"),
 		Long: `Delete a namespace and destroy its encryption keys. This permanently deletes its
-secrets, identities and child namespaces.
+secrets, identities and child namespaces. The command fails if they include a
+transit key whose deletion is not allowed, or that is in its waiting period. It
+cannot check a locked or sealed namespace, which therefore needs --force.
 
 The namespace stops serving requests immediately. Its leases, such as dynamic
 database credentials, are revoked first, and the command waits for that. If you
@@ -182,14 +184,13 @@ is printed, or saved with --receipt.`,
 			if err != nil {
 				return err
 			}
+			parent, own := path.Split(name)
 			path := namespacePath("namespaces", name)
-			if !c.Flags().Changed(cli.IdempotencyFlag) {
-				err = cli.Call(c, "read", path, nil, nil)
-				if err != nil && !errors.Is(err, client.ErrNotFound) {
-					return err
-				}
+			err = cli.ProtectedKeys(c).CheckNamespace(parent, own, force)
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
 			}
-			if err == nil { // of one that is gone there may be a receipt
+			if err == nil || c.Flags().Changed(cli.IdempotencyFlag) { // of one that is gone there may be a receipt
 				if err := cli.Confirm(c, "This permanently deletes the namespace %s with all its secrets, identities and child namespaces.", cli.Printable(inside(c, name))); err != nil {
 					return err
 				}
@@ -215,7 +216,7 @@ is printed, or saved with --receipt.`,
 		},
 	}
 	c.Flags().StringVar(&file, "receipt", "", "write the receipt to this new `file`")
-	c.Flags().BoolVar(&force, "force", false, "do not wait for lease revocation; list the accounts left in external systems")
+	c.Flags().BoolVar(&force, "force", false, "delete even if locked or sealed, and do not wait for lease revocation; list the accounts left in external systems")
 	return cli.WithIdempotencyKey(cli.WithYes(c))
 }
 
