@@ -23,7 +23,7 @@ func playCA(t *testing.T, steps ...string) (warnings string) {
 	root := s.Op(engine.Write, "pki/root/generate/exported", `{"common_name": "Root", "issuer_name": "root", "key_type": "ec", "ttl": "99h"}`)
 	subMount(s, "root", "")
 	certs := map[string]string{"first": root.Text("certificate"), "last": root.Text("certificate")}
-	ended := false
+	ended, banned := false, map[string]bool{} // by mount
 	for n, step := range steps {
 		words := strings.Fields(step)
 		action, m, bundle := words[0], words[1], certs[words[2]]
@@ -41,10 +41,15 @@ func playCA(t *testing.T, steps ...string) (warnings string) {
 		switch {
 		case action == "reissue" && hasKey:
 			key := s.Op(engine.Read, issuer(), "").Text("key_id")
-			certs["last"] = s.Op(engine.Write, m+"/issuers/generate/root/existing", fmt.Sprintf(`{"common_name": "Root", "key_ref": %q, "ttl": "99h"}`, key)).Text("certificate")
+			path, input := m+"/issuers/generate/root/existing", fmt.Sprintf(`{"common_name": "Root", "key_ref": %q, "ttl": "99h"}`, key)
+			if banned[m] {
+				s.Rejects(engine.Write, path, input, "generate a new key")
+			} else {
+				certs["last"] = s.Op(engine.Write, path, input).Text("certificate")
+			}
 		case action == "compromise":
 			s.Op(engine.Write, issuer()+"/revoke", `{"reason": "key_compromise"}`)
-			ended = ended || m != "copy"
+			ended, banned[m] = ended || m != "copy", true
 		case action == "retire" && hasKey:
 			rotation := issuer() + "/rotation"
 			s.Op(engine.Write, rotation, "")
@@ -54,6 +59,7 @@ func playCA(t *testing.T, steps ...string) (warnings string) {
 		case action == "delete":
 			s.Op(engine.Delete, issuer(), "")
 		case action == "disable" && m != "sub":
+			delete(banned, m)
 			s.Op(engine.Delete, "sys/mounts/"+m, "")
 			s.Op(engine.Write, "sys/mounts/"+m, `{"type": "pki"}`)
 		default:

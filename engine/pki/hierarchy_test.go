@@ -107,13 +107,11 @@ func TestImportTakesCRLs(t *testing.T) {
 	m.rejects("config/ca", fields{"pem_bundle": empty}, "has a newer CRL")
 }
 
-func TestWarningsOfDeletedIssuersAndCompromisedKeys(t *testing.T) {
+func TestWarningOfDeletedIssuer(t *testing.T) {
 	t.Parallel()
 	m, csr := newCA(t), newCSR(&x509.CertificateRequest{Subject: pkix.Name{CommonName: "a.example.com"}})
-	b, _ := m.issue("sign/web", fields{"csr": csr})
+	m.issue("sign/web", fields{"csr": csr})
 	m.warns(engine.Delete, "issuer/root", new(conclavev1.Nothing), "valid certificates (1)")
-	m.write("revoke", fields{"serial_number": b.SerialNumber, "reason": "key_compromise"})
-	m.warns(engine.Write, "sign/web", &conclavev1.PKIIssueRequest{Csr: csr}, "generate a new key")
 }
 
 func TestRotationStages(t *testing.T) {

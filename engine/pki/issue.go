@@ -184,6 +184,9 @@ func (d *draft) sign(call *engine.Call, public crypto.PublicKey) (*Issued, error
 	if call.Tx.OnHold("") {
 		return nil, engine.ErrOnHold
 	}
+	if err := checkNotCompromised(call, public); err != nil {
+		return nil, err
+	}
 	t := d.template
 	if t.SerialNumber = newSerial(call); t.SubjectKeyId == nil {
 		t.SubjectKeyId = subjectKeyID(public)

@@ -92,14 +92,18 @@ func eachIssuerType(t *testing.T, leaves int, judge func(*testing.T, *samples)) 
 			})
 			s.write("roles/0", role)
 			s.write("roles/1", with(role, fields{"organization": "Example", "basic_constraints_valid_for_non_ca": true, "policy_identifiers": `[{"oid": "1.2.3", "cps": "https://example.com"}]`}))
+			var revocations []fields // they come last, because the certificates share keys
 			for i := range leaves {
 				b, _ := s.issue(fmt.Sprint("sign/", i%2), with(requests[i%len(requests)], fields{"csr": csrs[i%len(csrs)]}))
 				if file := s.save(fmt.Sprint(i, ".pem"), b.Certificate); i%3 > 0 {
 					s.valid = append(s.valid, file)
 				} else {
-					s.write("revoke", fields{"serial_number": b.SerialNumber, "reason": []string{"", "key_compromise"}[i%2]})
+					revocations = append(revocations, fields{"serial_number": b.SerialNumber, "reason": []string{"", "key_compromise"}[i%2]})
 					s.revoked = append(s.revoked, file)
 				}
+			}
+			for _, in := range revocations {
+				s.write("revoke", in)
 			}
 			for file, path := range map[string]string{"root.crl": "issuer/root/crl/pem", "issuer.crl": "crl/pem", "delta.crl": "crl/delta/pem"} {
 				s.save(file, string(bytes.TrimSpace(s.ok(engine.Read, path, nil).(*rawResponse).Body)))

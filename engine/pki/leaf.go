@@ -170,13 +170,7 @@ func parseSignRequest(call *engine.Call, in *leafRequest) (req Request, csr *x50
 	if req, err = parseLeafRequest(call, in); err != nil {
 		return req, nil, err
 	}
-	if csr, err = ParseCSR([]byte(in.Csr)); err != nil {
-		return req, nil, err
-	}
-	compromised, err := IsCompromised(call.Tx, csr)
-	if compromised {
-		call.Warn("%s", CompromisedKey)
-	}
+	csr, err = ParseCSR([]byte(in.Csr))
 	return req, csr, err
 }
 

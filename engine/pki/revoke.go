@@ -147,6 +147,7 @@ func RevokeIssuer(call *engine.Call, i *Issuer, reason int) error {
 			return err
 		}
 	}
+	noteCompromised(call, i.Cert, reason)
 	if err := revokeOne(call, i, reason); err != nil || !isCompromise(reason) {
 		return err
 	}
@@ -282,6 +283,7 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 	if issuer, err := issuerWithSerial(call, ca, r.Serial); err != nil || issuer != nil { // that takes another permission
 		return nil, cmp.Or(err, invalid("the certificate is an issuer of this mount; revoke it at issuer/REF/revoke"))
 	}
+	noteCompromised(call, cert, reason)
 	if _, revoked, err := LookupRevocation(call.Tx, ca, r.Serial); err == nil && !revoked && engine.VerifiedTime(call.Tx, call.Now).After(cert.NotAfter) {
 		call.Warn("the certificate has expired, so it is not added to the CRL")
 		return &conclavev1.PKIRevocation{State: "expired"}, nil
@@ -289,7 +291,6 @@ func revokeCertificate(ctx context.Context, call *engine.Call, in *conclavev1.PK
 	if r, err = addRevocation(call, r); err != nil {
 		return nil, err
 	}
-	noteCompromised(call, cert, reason)
 	if err := compromiseDeleted(call, cert, reason); err != nil {
 		return nil, err
 	}

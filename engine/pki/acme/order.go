@@ -214,11 +214,6 @@ func (x *exchange) finalize(o *order) (*response, error) {
 	case x.key.equal(csr.PublicKey):
 		return nil, badCSR("the certificate must not have the key of the account")
 	}
-	if compromised, err := pki.IsCompromised(x.call.Tx, csr); err != nil {
-		return nil, err
-	} else if compromised {
-		return nil, badCSR(pki.CompromisedKey)
-	}
 	names := namesOf(ordered)
 	if csr.Subject.CommonName != "" || x.role.GetRequireCn() {
 		if i := slices.IndexFunc(requested, func(id identifier) bool { return id.Type == typeDNS && len(id.Value) <= maxCommonName }); i >= 0 {
