@@ -28,16 +28,15 @@ type held struct {
 	requester *peerv1.ApprovalCaller
 }
 
-// noteControls keeps the control groups of an allowed operation. Own is the question for the
-// endpoint's own name, and decided may be that for an alias.
-func (c *call) noteControls(op *Op, own, decided policy.Question) {
+// noteControls keeps the control groups of an allowed operation.
+func (c *call) noteControls(op *Op, q mount.Question) {
 	if op.about.Operation == "create" { // permit does not distinguish for a caller who may also update
-		own.Capability = own.Capability&^policy.Update | policy.Create
-		decided.Capability = decided.Capability&^policy.Update | policy.Create
+		q.Own.Capability = q.Own.Capability&^policy.Update | policy.Create
+		q.Other.Capability = q.Other.Capability&^policy.Update | policy.Create
 	}
-	op.controls, op.controlled = append(c.identity.ACL.Controls(&own), c.identity.ACL.Controls(&decided)...), nil
+	op.controls, op.controlled = q.Controls(c.identity.ACL), nil
 	if len(op.controls) > 0 {
-		op.controlled = &policy.Question{Path: strings.Clone(own.Path), Capability: own.Capability, Now: own.Now}
+		op.controlled = &policy.Question{Path: strings.Clone(q.Own.Path), Capability: q.Own.Capability, Now: q.Own.Now}
 	}
 }
 

@@ -112,7 +112,7 @@ func (c *Core) buildIAM() {
 	c.wrapped = wrapping.New(c.hash, c.cutoffs.AdmitUnwrap)
 	c.AWSSessions = awssession.New(c.host, c.mounts)
 	c.tokens.LeastTerm = c.cutoffs.LeastTerm
-	c.mounts.ExemptRevocation = guard.Revocation.Exempt
+	c.mounts.ExemptRevocation, c.mounts.Policies = guard.Revocation.Exempt, &c.access
 	c.mounts.Received, c.mounts.Tokens = c.sharing.Received, idtoken.ForMount
 	c.addDomains(
 		c.identities.Domain(),

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -50,6 +52,12 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if op.controls, op.controlled = nil, nil; found {
 		c.noteCapability(a, t, op)
 	}
+	if found && t.Route.Synonyms != nil {
+		r.Input = func() proto.Message {
+			input, _ := op.decode(t.Route)
+			return input
+		}
+	}
 	pages := found && op.Verb == engine.List
 	if pages {
 		r.Limit = op.names(t.Route, 0)
@@ -66,7 +74,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	}
 	d := c.identity.ACL.Decide(&q.Question)
 	if d.Allowed {
-		c.noteControls(op, q.Own, q.Other)
+		c.noteControls(op, q)
 		c.stale.Permit(c.identity.ACL, &q.Question)
 		if pages {
 			op.names(t.Route, d.Limit)

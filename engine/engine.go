@@ -165,6 +165,10 @@ type Route struct {
 	// evaluated. Without this hook, a policy that is pinned to environments allows only filtered
 	// lists.
 	Environments func(call *Call, input proto.Message) ([]string, error)
+	// Synonyms returns the other requests in the mount that have the same effect, such as one that
+	// names the object by its ID. A policy's restrictions of those apply to this request too. The
+	// input is nil when only a path is evaluated. A route cannot have both this and Exists.
+	Synonyms func(call *Call, input proto.Message) ([]Synonym, error)
 	// CheckApprover belongs to core's routes that approve something. It returns why the handler
 	// would reject the caller, and changes nothing. Only permission checks call it.
 	CheckApprover func(ctx context.Context, call *Call) error
@@ -218,6 +222,8 @@ type Shape struct {
 	// Replaces maps a field that policies cannot inspect to the field that it substitutes for. A
 	// restriction on the second field applies to both.
 	Replaces map[string]string
+	// Batch is set if policies evaluate each item of a field like a single request.
+	Batch *Batch
 	// Encode converts the response to a JSON object, for all routes that return its message type.
 	Encode func(response proto.Message) ([]byte, error)
 	// Input and Response state the schemas of what Decode accepts and Encode writes. See Schema.

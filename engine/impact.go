@@ -198,6 +198,8 @@ func (r *Route) checkImpact() error {
 		problem = "discloses values; say how with Route.Disclosing"
 	case r.Reveals != nil && !x.Action.Has(impact.Reveal):
 		problem = "returns a credential, but does not declare impact.Reveal"
+	case r.Synonyms != nil && r.Exists != nil:
+		problem = "has both Synonyms and Exists"
 	case slices.ContainsFunc(x.Names, func(name string) bool {
 		_, param := splitName(name)
 		return param != "" && !slices.Contains(r.Params, param)

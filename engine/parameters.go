@@ -25,6 +25,51 @@ type Parameter struct {
 	Values []string
 	// Replaces is the field whose work this one does, see Shape.Replaces.
 	Replaces string
+	// Items has the parameters of each item, if the field is the route's Batch.
+	Items [][]Parameter
+	// Unused says that the items of the request's batch do not get this value.
+	Unused bool
+}
+
+// Batch describes a list of messages, each of which takes the place of a single input.
+type Batch struct {
+	Field string
+	// Inherited are the fields of an item that default to those of the request.
+	Inherited []string
+	// Neutral are the fields of an item that a single request lacks, and that restrict nothing.
+	Neutral []string
+}
+
+// items returns the parameters of each item.
+func (b *Batch) items(item proto.Message, given []any) (all [][]Parameter) {
+	names := map[string][]string{}
+	for _, one := range given {
+		var parameters []Parameter
+		fields, _ := one.(map[string]any)
+		for _, name := range slices.Sorted(maps.Keys(fields)) {
+			if slices.Contains(b.Neutral, name) {
+				continue
+			}
+			if names[name] == nil {
+				names[name] = spellings(item, name)
+			}
+			parameters = append(parameters, Parameter{Names: names[name], Values: valuesOf(fields[name])})
+		}
+		all = append(all, parameters)
+	}
+	return all
+}
+
+// item returns an item of the input's batch, or nil without one.
+func (b *Batch) item(in proto.Message) proto.Message {
+	if b == nil {
+		return nil
+	}
+	f := in.ProtoReflect().Descriptor().Fields().ByName(protoreflect.Name(b.Field))
+	if f == nil || !in.ProtoReflect().Has(f) {
+		return nil
+	}
+	return in.ProtoReflect().Get(f).List().Get(0).Message().Interface()
 }
 
 // Parameters returns the fields that the caller supplied, in their JSON form on either API.
@@ -40,9 +85,19 @@ func (r *Route) Parameters(in proto.Message) (all []Parameter) {
 	if r.Shape.Fields != nil {
 		fields = r.Shape.Fields
 	}
-	given := fields(in)
+	given, batch := fields(in), r.Shape.Batch
+	item := batch.item(in)
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		all = append(all, Parameter{spellings(in, name), valuesOf(given[name]), r.Shape.Replaces[name]})
+		p := Parameter{Names: spellings(in, name), Values: valuesOf(given[name]), Replaces: r.Shape.Replaces[name]}
+		switch {
+		case item == nil:
+		case name == batch.Field:
+			list, _ := given[name].([]any)
+			p.Items = batch.items(item, list)
+		default:
+			p.Unused = fieldOf(item, name) != nil && !slices.Contains(batch.Inherited, name)
+		}
+		all = append(all, p)
 	}
 	return all
 }

@@ -123,18 +123,24 @@ func (s *Policies) Parsed(v *state.View, names []string) (all []*policy.Policy, 
 	return all, nil
 }
 
-// WithControlGroups returns an ACL for each policy of a namespace that has a control group.
-func (s *Policies) WithControlGroups(v *state.View) (all []*policy.ACL, err error) {
+// All returns the stored policies of a namespace.
+func (s *Policies) All(v *state.View) ([]*policy.Policy, error) {
+	var names []string
 	for path := range v.Scan(PoliciesPrefix, "") {
-		p, err := s.policy(v, path[len(PoliciesPrefix):])
-		if err != nil {
-			return nil, err
-		}
-		if p != nil && slices.ContainsFunc(p.Rules, (*policy.Rule).Controlled) {
+		names = append(names, path[len(PoliciesPrefix):])
+	}
+	return s.Parsed(v, names)
+}
+
+// WithControlGroups returns an ACL for each policy of a namespace that has a control group.
+func (s *Policies) WithControlGroups(v *state.View) (all []*policy.ACL, _ error) {
+	policies, err := s.All(v)
+	for _, p := range policies {
+		if slices.ContainsFunc(p.Rules, (*policy.Rule).Controlled) {
 			all = append(all, policy.New([]*policy.Policy{p}, nil))
 		}
 	}
-	return all, nil
+	return all, err
 }
 
 const (

@@ -237,7 +237,7 @@ func (s *Router) tunedMount(call *engine.Call, input proto.Message) ([]engine.Su
 	return []engine.Subject{{Action: impact.Relabel, Path: call.Path, Tree: m != nil && kind != "" && kind != m.Engine.Type}}, nil
 }
 
-func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.TuneMountRequest) (*conclavev1.EnableMountResponse, error) {
+func (s *Router) tuneMount(ctx context.Context, call *engine.Call, in *conclavev1.TuneMountRequest) (*conclavev1.EnableMountResponse, error) {
 	tx := state.Whole(call.Tx)
 	table, e, err := mountAt(tx, call.Path)
 	if err != nil {
@@ -245,7 +245,7 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 	}
 	e.Mount.VersionOmitted = e.Mount.VersionOmitted && in.Type == ""
 	if in.Type != "" && in.Type != e.Mount.Type {
-		if err := s.upgrade(call, e, in.Type); err != nil {
+		if err := s.upgrade(ctx, call, e, in.Type); err != nil {
 			return nil, err
 		}
 	}
@@ -253,20 +253,6 @@ func (s *Router) tuneMount(_ context.Context, call *engine.Call, in *conclavev1.
 		return nil, err
 	}
 	return new(conclavev1.EnableMountResponse), state.Write(tx, TablePath, table, 0)
-}
-
-// upgrade changes the type of a mount. Every write to the mount is guarded by the table, so it
-// commits before the change or is computed again by the new engine.
-func (s *Router) upgrade(call *engine.Call, e *peerv1.MountTable_Entry, kind string) error {
-	to, tx := s.Engines[kind], state.Whole(call.Tx)
-	if to == nil || !to.Reads(e.Mount.Type) {
-		return fault.New(fault.Invalid, "only a version 1 kv mount can change its version, and only to 2; enable a new mount and copy the secrets to it")
-	}
-	e.Mount.Type = kind
-	inside := &engine.Call{Now: call.Now, Tx: tx.Below(e.Id + "/")}
-	to.Upgrade.Note(inside)
-	call.Warnings = append(call.Warnings, inside.Warnings...)
-	return nil
 }
 
 // checkTTLs refuses a default TTL that no lease or token would get. Settings that were stored with

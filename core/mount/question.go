@@ -32,6 +32,9 @@ type Request struct {
 	// Target is empty if no route serves the request.
 	Target Target
 	Alias  *Alias
+	// Input returns the input for Route.Synonyms. It is nil if only a path is evaluated.
+	Input    func() proto.Message
+	synonyms []engine.Synonym
 }
 
 // Request returns the request that needs a capability on a path in the view's namespace.
@@ -42,9 +45,14 @@ func (s *Router) Request(v *state.View, from, path string, c policy.Capability, 
 
 // FindEnvironments returns the environments of the request for an input, which may be nil.
 func (r Request) FindEnvironments(input proto.Message) ([]string, error) {
+	return r.Target.Environments(r.call(), input)
+}
+
+// call is for the hooks of the request's route.
+func (r Request) call() *engine.Call {
 	call := r.Target.Mount.Call(r.View.Begin(false), r.Now)
 	call.Path, call.Route = r.Target.Rest, r.Target.Route
-	return r.Target.Environments(call, input)
+	return call
 }
 
 // PredictEnvironments returns the environments that the request has with every input: that of its
@@ -70,6 +78,11 @@ func (r Request) isPinned(acl *policy.ACL) bool {
 	if q.Path = r.Target.StandsFor(r.Path); q.Path != "" && acl.Pinned(&q) {
 		return true
 	}
+	for _, s := range r.synonyms {
+		if other := r.synonymQuestion(q, s); acl.Pinned(&other) {
+			return true
+		}
+	}
 	if r.Alias == nil || r.Alias.Path == "" {
 		return false
 	}
@@ -83,19 +96,35 @@ type Question struct {
 	// Own asks about the route's own path, and Other about its alias or the path that it stands
 	// for. The control groups of both apply.
 	Own, Other policy.Question
+	// Synonyms ask about the requests with the same effect whose rules apply too.
+	Synonyms []policy.Question
 }
 
-// Question applies sudo, environments, the letter case of roles, aliases, Impact.StandsFor and the
-// denies of scheduled values to a request; see
+// Controls returns the factors of all control groups that apply.
+func (q *Question) Controls(acl *policy.ACL) []*policy.Factor {
+	all := append(acl.Controls(&q.Own), acl.Controls(&q.Other)...)
+	for i := range q.Synonyms {
+		all = append(all, acl.Controls(&q.Synonyms[i])...)
+	}
+	return all
+}
+
+// Question applies sudo, environments, the letter case of roles, aliases, Impact.StandsFor,
+// Route.Synonyms and the denies of scheduled values to a request; see
 // docs/internals/design/access.md#authorization-questions. Environments replaces the lookup for a
 // caller that knows the input, and may be nil.
 func (s *Router) Question(acl *policy.ACL, r Request, environments func() ([]string, error)) (_ Question, err error) {
 	route := r.Target.Route
 	if route == nil {
-		return Question{r.Question, r.Question, r.Question}, nil
+		return Question{Question: r.Question, Own: r.Question, Other: r.Question}, nil
 	}
 	if route.Sudo {
 		r.Capability |= policy.Sudo
+	}
+	if route.Synonyms != nil && acl.Capabilities(r.Path, r.Now)&r.Capability != 0 { // other callers cause no lookups
+		if r.synonyms, err = r.findSynonyms(); err != nil {
+			return Question{}, err
+		}
 	}
 	if acl.HasImported() && (r.Alias == nil || r.Alias.Path == "") { // an alias is a path of Vault
 		mountType := r.Target.Mount.Engine.Type
@@ -150,16 +179,27 @@ func (s *Router) choosePath(acl *policy.ACL, r Request) Question {
 			q.Question = acl.Stricter(q.Question, other)
 		}
 	}
+	if r.synonyms != nil {
+		r.applySynonyms(acl, &q)
+	}
 	for _, controlled := range [...]*policy.Question{&q.Other, &q.Own} {
-		if !r.Approvable && len(acl.Controls(controlled)) > 0 && acl.Decide(&q.Question).Allowed {
-			q.Question = *controlled
-		}
+		r.applyControls(acl, &q, controlled)
+	}
+	for i := range q.Synonyms {
+		r.applyControls(acl, &q, &q.Synonyms[i])
 	}
 	if acl.HasDeny() {
 		q.Path = cmp.Or(r.deniedOrigin(acl), q.Path)
 	}
 	q.Approvable = r.Approvable
 	return q
+}
+
+// applyControls lets a question with a control group decide a request that cannot be approved.
+func (r Request) applyControls(acl *policy.ACL, q *Question, controlled *policy.Question) {
+	if !r.Approvable && len(acl.Controls(controlled)) > 0 && acl.Decide(&q.Question).Allowed {
+		q.Question = *controlled
+	}
 }
 
 // deniedOrigin returns the request's path for the variables that a schedule has moved its secret

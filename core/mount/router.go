@@ -23,6 +23,8 @@ type Router struct {
 
 	// DirectoryLabels returns the labels of a new secret at a path in a mount.
 	DirectoryLabels func(v *state.View, mount, path string) engine.Directory
+	// Policies are checked before a mount is upgraded.
+	Policies *access.Policies
 	// References are for engine.Options.
 	References engine.ReferenceRules
 	// Attest returns the signer of destruction receipts for the mount at a path.

@@ -95,6 +95,25 @@ func (a *ACL) Excepts(own, other *Question) bool {
 	return ownRule != otherRule && otherRule.matches(own)
 }
 
+// Restricts reports whether the rule for a synonym rejects the request that own asks about. The
+// lack of a grant for the synonym does not, unless its rule overrides the one that allows own.
+func (a *ACL) Restricts(synonym, own *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.Restricts(synonym, own) || c.former.Restricts(synonym, own)
+	}
+	return a.Overrides(synonym, own) || a.Decide(synonym).Reason.isLimit()
+}
+
+// SharesRule reports whether the same rules decide two questions.
+func (a *ACL) SharesRule(q, other *Question) bool {
+	if c := a.ceiling; c != nil {
+		return c.kept.SharesRule(q, other) && c.former.SharesRule(q, other)
+	}
+	rule, _ := a.find(q, 0)
+	otherRule, _ := a.find(other, 0)
+	return rule == otherRule
+}
+
 // HasDeny reports whether any rule is a deny.
 func (a *ACL) HasDeny() bool { return a.denying || a.ceiling != nil && a.ceiling.former.denying }
 

@@ -94,17 +94,21 @@ func (t terms) page(asked int, d *Decision) {
 	}
 }
 
+// parameters evaluates each item of a batch like a single request.
 func (t terms) parameters(given []engine.Parameter, d *Decision) {
-	for _, l := range t {
-		for _, name := range l.required {
-			there := slices.ContainsFunc(given, func(p engine.Parameter) bool { return slices.Contains(p.Names, name) })
-			if !there {
-				d.Reason, d.Parameter = ParameterMissing, name
-				return
-			}
+	items := [][]engine.Parameter{nil}
+	for _, p := range given {
+		if p.Items != nil {
+			items = p.Items
 		}
 	}
-	for _, p := range given {
+	for _, item := range items {
+		if name := t.missing(given, item); name != "" {
+			d.Reason, d.Parameter = ParameterMissing, name
+			return
+		}
+	}
+	for _, p := range slices.Concat(given, slices.Concat(items...)) {
 		switch {
 		case t.deny(p):
 			d.Reason, d.Parameter = ParameterDenied, p.Names[0]
@@ -114,6 +118,19 @@ func (t terms) parameters(given []engine.Parameter, d *Decision) {
 			return
 		}
 	}
+}
+
+// missing returns a required parameter that neither a request nor its item supplies, or "".
+func (t terms) missing(given, item []engine.Parameter) string {
+	for _, l := range t {
+		for _, name := range l.required {
+			supplies := func(p engine.Parameter) bool { return !p.Unused && slices.Contains(p.Names, name) }
+			if !slices.ContainsFunc(given, supplies) && !slices.ContainsFunc(item, supplies) {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 func (t terms) deny(p engine.Parameter) bool {

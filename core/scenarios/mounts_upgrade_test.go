@@ -56,6 +56,52 @@ func TestUpgradeKeepsEverySecret(t *testing.T) {
 	}
 }
 
+// After an upgrade, the rules for the old paths matched nothing.
+func TestUpgradeKeepsDenies(t *testing.T) {
+	t.Parallel()
+	deny := func(paths ...string) (text string) {
+		for _, path := range paths {
+			text += fmt.Sprintf("path %q { capabilities = [\"deny\"] }\n", path)
+		}
+		return text
+	}
+	repeated := func(name string) (text string) {
+		for _, kind := range []string{"data", "metadata", "delete", "undelete", "destroy", "subkeys"} {
+			text += deny("old/" + kind + "/" + name)
+		}
+		return text
+	}
+	const approved = `path "old/prod/*" { capabilities = ["read"] control_group = { factor "a" { identity { group_names = ["a"] approvals = 1 } } } }`
+	s := scenario.New(t).Unseal()
+	for _, c := range []struct{ policy, lacks string }{
+		{deny("old/prod/*"), "old/data/prod/*"},
+		{deny("old/prod/*", "old/data/prod/*", "old/metadata/prod/*"), "old/destroy/prod/*"},
+		{deny("old/prod/*", "old/+/prod/*"), "old/data/prod/*"}, // "old/*" would take precedence
+		{deny("+/prod/db"), "+/data/prod/db"},
+		{deny("old/{{identity.entity.name}}"), "old/data/{{identity.entity.name}}"},
+		{deny("old/data/stored"), "old/data/data/stored"},
+		{approved, "old/data/prod/*"},
+		{deny("old/prod/*") + repeated("prod/*"), ""},
+		{deny("old/prod/db", "old/prod/{{identity.entity.name}}") + repeated("prod/*"), ""},
+		{deny("old/*", "ol*", "older/prod/*", "old/data/future/*"), ""},
+	} {
+		s.Op(engine.Write, "sys/mounts/old", `{"type": "kv"}`)
+		s.Op(engine.Write, "old/data/stored", `{"a": "b"}`)
+		s.Policy("staff", c.policy)
+		if c.lacks == "" {
+			s.Op(engine.Write, "sys/mounts/old/tune", toVersion2)
+		} else {
+			s.Rejects(engine.Write, "sys/mounts/old/tune", toVersion2, "the policy staff needs ")
+			s.Rejects(engine.Write, "sys/mounts/old/tune", toVersion2, c.lacks)
+			s.Op(engine.Read, "old/data/stored", "")
+		}
+		s.Op(engine.Delete, "sys/mounts/old", "")
+	}
+	s.NewNamespace("team").Op(engine.Write, "sys/mounts/old", `{"type": "kv"}`)
+	s.Policy("staff", deny("team/old/prod/*"))
+	s.Rejects(engine.Write, "team/sys/mounts/old/tune", toVersion2, "team/old/data/prod/*")
+}
+
 // A write of version 1 that committed after the upgrade would replace a secret with its versions.
 func TestUpgradeOvertakesWrite(t *testing.T) {
 	t.Parallel()

@@ -23,9 +23,10 @@ type (
 
 // issueRoutes run only on the leader, or another node would ask AWS before it forwards a read.
 func (b *backend) issueRoutes() (routes []engine.Route) {
-	for _, pattern := range []string{"creds/{name}", "sts/{name}"} {
+	patterns := []string{"creds/{name}", "sts/{name}"}
+	for _, pattern := range patterns {
 		for _, verb := range []engine.Verb{engine.Read, engine.Write} {
-			route := engine.Handle(verb, pattern, "generate AWS credentials", b.issue).Affecting(impact.Reveal, "creds/{name}", "sts/{name}").
+			route := engine.Handle(verb, pattern, "generate AWS credentials", b.issue).Affecting(impact.Reveal, patterns...).SameAs(patterns...).
 				Disclosing("Returns new AWS credentials.")
 			routes = append(routes, route.ByLeader().InVault(engine.Vault{Missing: engine.BadRequest}))
 		}

@@ -18,8 +18,7 @@ const upgradedPath = engine.Private + "upgraded"
 func upgrade() *engine.Upgrade {
 	return &engine.Upgrade{From: "kv-v1", Note: func(call *engine.Call) {
 		call.Tx.Put(upgradedPath, &engine.Record{Value: protowire.AppendVarint(nil, uint64(call.Now.UnixMilli()))})
-		call.Warn("The secrets of this mount are now under data/ and metadata/. " +
-			"Update the policies and applications that use their paths: a rule that denies an old path does not deny the new one")
+		call.Warn("The secrets of this mount are now under data/ and metadata/. Update the policies and applications that use their paths")
 	}}
 }
 

@@ -55,11 +55,11 @@ func Engine() engine.Engine {
 		Due:         due,
 		Redate:      redate,
 		Used:        storeReaders,
-		Routes: slices.Concat(
+		Routes: withSynonyms(slices.Concat(
 			engine.Settings(impact.Either, roleRoutes(), roles.Pattern), leafRoutes(), caRoutes(),
 			engine.Settings(impact.Neutral, slices.Concat(importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(), fetchRoutes(), documentRoutes())), rotationRoutes(),
 			revokeRoutes(), engine.Settings(impact.Neutral, crlRoutes()), signCRLRoutes(), ocspRoutes(), engine.Settings(impact.Neutral, tidyRoutes()),
-		),
+		)),
 		External: engine.External{Effects: map[string]engine.Effect{leaseEnd: noEffect}, Settled: revokeLeased},
 	}
 }

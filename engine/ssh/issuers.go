@@ -7,6 +7,7 @@ import (
 	"crypto"
 	"crypto/x509"
 	"slices"
+	"strings"
 
 	"golang.org/x/crypto/ssh"
 	"google.golang.org/protobuf/proto"
@@ -30,16 +31,20 @@ type (
 
 func issuerRoutes() []engine.Route {
 	const one = issuerPrefix + "{issuer_ref}"
+	named := func(r engine.Route) engine.Route {
+		r.Synonyms = issuerSynonyms
+		return r
+	}
 	return []engine.Route{
 		random(engine.Handle(engine.Write, "config/ca", "generate or import the default issuer", configureCA)),
 		engine.Handle(engine.Read, "config/ca", "read the public key of the default issuer", readCA).InVault(badRequest),
-		engine.Handle(engine.Delete, "config/ca", "delete the default issuer", deleteIssuer).AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
+		named(engine.Handle(engine.Delete, "config/ca", "delete the default issuer", deleteIssuer)).AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
 		random(engine.Handle(engine.Write, "issuers/import", "generate or import an issuer", addIssuer).WithCounterpart("config/ca")),
 		random(engine.Handle(engine.Write, "issuers/import/{issuer_name}", "generate or import an issuer with a name", addIssuer).WithCounterpart("config/ca")),
 		engine.Handle(engine.List, "issuers", "list issuers", listIssuers),
-		engine.Handle(engine.Read, one, "read an issuer", readIssuer),
-		engine.Handle(engine.Delete, one, "delete an issuer", deleteIssuer).WithCounterpart("config/ca").AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
-		engine.Handle(engine.Write, one+"/revoke", "revoke an issuer with all of its certificates", revokeIssuer).WithCounterpart("config/ca").
+		named(engine.Handle(engine.Read, one, "read an issuer", readIssuer)),
+		named(engine.Handle(engine.Delete, one, "delete an issuer", deleteIssuer)).WithCounterpart("config/ca").AffectingMount(impact.Destroy).WithAccess(impact.Withdraws),
+		named(engine.Handle(engine.Write, one+"/revoke", "revoke an issuer with all of its certificates", revokeIssuer)).WithCounterpart("config/ca").
 			Affecting(impact.Configure).WithAccess(impact.Withdraws),
 		engine.Handle(engine.Read, "config/issuers", "read which issuer is the default", readDefault),
 		engine.Handle(engine.Write, "config/issuers", "select the default issuer", writeDefault).WithCounterpart("config/ca"),
@@ -47,6 +52,27 @@ func issuerRoutes() []engine.Route {
 		engine.HandleRaw(engine.Read, one+"/public_key", "read the public key of an issuer", engine.Raw{}, readPublicKey).AsPublic(),
 		engine.HandleRaw(engine.Read, "public_keys", "read the public keys of all issuers that are not revoked", engine.Raw{}, readPublicKeys).AsPublic(),
 	}
+}
+
+// issuerSynonyms returns the request for each way of naming its issuer.
+func issuerSynonyms(call *engine.Call, _ proto.Message) (all []engine.Synonym, _ error) {
+	c, err := sharedCatalog(call)
+	i, unknown := c.find(call.Path)
+	if unknown != nil {
+		return nil, err
+	}
+	refs := []string{i.Id}
+	if i.Name != "" {
+		refs = append(refs, i.Name)
+	}
+	if i.Id == c.DefaultId {
+		refs = append(refs, defaultRef)
+	}
+	_, operation, _ := strings.Cut(call.Route.Pattern, "+")
+	for _, ref := range refs {
+		all = append(all, engine.Synonym{Verb: call.Route.Verb, Path: issuerPrefix + ref + operation})
+	}
+	return all, err
 }
 
 type catalog struct{ *peerv1.SSHCatalog }

@@ -21,6 +21,8 @@ import (
 // The general decoder costs far more than an encryption. This one sets the fields that have their
 // plain form, and passes the others on.
 
+var batchInput = engine.Batch{Field: "batch_input", Inherited: []string{"key_version"}, Neutral: []string{"reference", "malformed"}}
+
 // operationShape is the JSON form of a route that has none yet.
 func operationShape(plain engine.Route) engine.Shape {
 	inPath := []string{"mount", "name"}
@@ -38,7 +40,7 @@ func operationShape(plain engine.Route) engine.Shape {
 			}
 			return in, decodeObject(&plain, in, text)
 		},
-		Fields: parameters(inPath), Input: schema.Omitting(inPath...),
+		Fields: parameters(inPath), Batch: &batchInput, Input: schema.Omitting(inPath...),
 		Encode: encodeResponse, Response: responseSchema,
 	}
 }

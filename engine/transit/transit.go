@@ -64,11 +64,11 @@ func operationRoutes() []engine.Route {
 			Disclosing("Returns a new data key."),
 		operation("datakey/wrapped/{name}", "generate a data key, and return only its ciphertext", wrappedDataKey),
 		operation("sign/{name}", "sign data", signData),
-		operation("sign/{name}/{urlalgorithm}", "sign data with the hash function in the path", signData),
+		operation("sign/{name}/{urlalgorithm}", "sign data with the hash function in the path", signData).SameAs("sign/{name}"),
 		operation("verify/{name}", "verify a signature or an HMAC", verify),
-		operation("verify/{name}/{urlalgorithm}", "verify with the hash function in the path", verify),
+		operation("verify/{name}/{urlalgorithm}", "verify with the hash function in the path", verify).SameAs("verify/{name}"),
 		operation("hmac/{name}", "compute an HMAC", computeHMAC),
-		operation("hmac/{name}/{urlalgorithm}", "compute an HMAC with the hash function in the path", computeHMAC),
+		operation("hmac/{name}/{urlalgorithm}", "compute an HMAC with the hash function in the path", computeHMAC).SameAs("hmac/{name}"),
 	}
 }
 
@@ -110,11 +110,11 @@ func transferRoutes() []engine.Route {
 			Accepts(schema.OneOf("ciphertext", "public_key")).Affecting(impact.Change, oneKey),
 		engine.Handle(engine.Read, "export/{type}/{name}", "export the versions of a key", exportKey).Issuing().Affecting(impact.Reveal, oneKey).Disclosing(exported),
 		engine.Handle(engine.Read, "export/{type}/{name}/{version}", "export one version of a key", exportKey).Issuing().
-			Affecting(impact.Reveal, oneKey).Disclosing(exported),
+			SameAs("export/{type}/{name}").Affecting(impact.Reveal, oneKey).Disclosing(exported),
 		engine.Handle(engine.Read, "byok-export/{destination}/{source}", "export the versions of a key, encrypted to an RSA key", exportWrapped).Issuing().
 			Affecting(impact.Reveal, keyPrefix+"{source}").Disclosing(wrapped),
 		engine.Handle(engine.Read, "byok-export/{destination}/{source}/{version}", "export one version of a key, encrypted to an RSA key", exportWrapped).Issuing().
-			Affecting(impact.Reveal, keyPrefix+"{source}").Disclosing(wrapped),
+			SameAs("byok-export/{destination}/{source}").Affecting(impact.Reveal, keyPrefix+"{source}").Disclosing(wrapped),
 		engine.Handle(engine.Read, "backup/{name}", "back up a key in plaintext", backUpKey).Issuing().Affecting(impact.Reveal, oneKey).
 			Disclosing("Returns all versions of a transit key. The key must be exportable and allow plaintext backups."),
 		engine.Handle(engine.Write, "restore", "restore a key from a backup", restoreKey).AffectingMount(impact.Probe | impact.Change).Disclosing(compared),

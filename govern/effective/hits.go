@@ -94,7 +94,7 @@ func (s *Secret) needsApproval() bool {
 
 func approvalOf(r mount.Request, acl *policy.ACL, q *mount.Question) string {
 	isRequired := r.View.RevisionOf(required.Fence) != 0 && len(guard.Requirements(r.View, r.Target.AppendSubjects(nil, r.View))) > 0
-	if isRequired || len(acl.Controls(&q.Own))+len(acl.Controls(&q.Other)) > 0 {
+	if isRequired || len(q.Controls(acl)) > 0 {
 		return "with approval"
 	}
 	return ""

@@ -54,6 +54,9 @@ func (c *recorded) decide(acl *policy.ACL) (d decision, err error) {
 	d.allowed = acl.Decide(&q.Question).Allowed
 	d.needsParameters = d.needsParameters || fromInput && d.allowed
 	d.question, d.rules, d.related = q.Question, acl.Governing(&q.Question), slices.Concat(acl.Governing(&q.Own), acl.Governing(&q.Other))
+	for i := range q.Synonyms {
+		d.related = append(d.related, acl.Governing(&q.Synonyms[i])...)
+	}
 	return d, err
 }
 

@@ -43,7 +43,7 @@ func (s *Store) engine() *engine.Engine {
 	}
 	return &engine.Engine{
 		Type: "identity", Summary: "manages entities, aliases and groups across auth methods",
-		Routes: engine.Administering(impact.Either, slices.Concat(entities, s.aliasRoutes(), s.groupRoutes())...),
+		Routes: engine.Administering(impact.Either, s.withSynonyms(slices.Concat(entities, s.aliasRoutes(), s.groupRoutes()))...),
 	}
 }
 
@@ -197,25 +197,31 @@ func (s *Store) lookupOwnEntity(ctx context.Context, call *engine.Call, _ *concl
 }
 
 func (s *Store) lookupEntity(ctx context.Context, call *engine.Call, in *conclavev1.IdentityLookupRequest) (*conclavev1.Entity, error) {
-	tx := state.Whole(call.Tx)
-	id, err := in.Id, error(nil)
-	switch {
-	case mergedAway(call, id):
+	if mergedAway(call, in.Id) {
 		return nil, ErrNoEntity
-	case id != "":
-	case in.Name != "":
-		id, err = Named(tx, in.Name)
-	case in.AliasId != "":
-		id, err = referred(tx, aliasIDsPrefix+in.AliasId)
-	case in.AliasName != "" && in.AliasMountAccessor != "":
-		id, err = s.entityByAlias(tx, in.AliasMountAccessor, in.AliasName)
-	default:
-		return nil, fault.New(fault.Invalid, "specify the entity by name, id, alias_id, or alias_name with alias_mount_accessor")
 	}
+	id, err := s.lookedUpEntity(state.Whole(call.Tx), in)
 	if err != nil {
 		return nil, err
 	}
 	return s.entityAnswer(ctx, call, id)
+}
+
+var errNoSelector = fault.New(fault.Invalid, "specify the entity by name, id, alias_id, or alias_name with alias_mount_accessor")
+
+// lookedUpEntity returns the ID that a lookup selects, or "".
+func (s *Store) lookedUpEntity(tx *state.Tx, in *conclavev1.IdentityLookupRequest) (string, error) {
+	switch {
+	case in.Id != "":
+		return in.Id, nil
+	case in.Name != "":
+		return Named(tx, in.Name)
+	case in.AliasId != "":
+		return referred(tx, aliasIDsPrefix+in.AliasId)
+	case in.AliasName != "" && in.AliasMountAccessor != "":
+		return s.entityByAlias(tx, in.AliasMountAccessor, in.AliasName)
+	}
+	return "", errNoSelector
 }
 
 func (s *Store) entityAnswer(ctx context.Context, call *engine.Call, id string) (*conclavev1.Entity, error) {

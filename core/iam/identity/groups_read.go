@@ -42,21 +42,24 @@ func (s *Store) readGroupByName(_ context.Context, call *engine.Call, _ *conclav
 }
 
 func (s *Store) lookupGroup(_ context.Context, call *engine.Call, in *conclavev1.IdentityLookupRequest) (*conclavev1.Group, error) {
-	return s.groupAnswer(call, func(t *Table) *group {
-		switch {
-		case in.Id != "":
-			return t.byID[in.Id]
-		case in.Name != "":
-			return t.byName[nameKey(in.Name)]
-		case in.AliasId != "":
-			return t.byAliasID(in.AliasId)
-		}
-		_, m := s.mounts.ByAccessor(state.Whole(call.Tx).View, in.AliasMountAccessor)
-		if m == nil {
-			return nil
-		}
-		return t.byAlias[m.Accessor+"/"+groupName(m.Engine, in.AliasName)]
-	})
+	return s.groupAnswer(call, func(t *Table) *group { return s.lookedUpGroup(state.Whole(call.Tx).View, t, in) })
+}
+
+// lookedUpGroup returns the group that a lookup selects, or nil.
+func (s *Store) lookedUpGroup(v *state.View, t *Table, in *conclavev1.IdentityLookupRequest) *group {
+	switch {
+	case in.Id != "":
+		return t.byID[in.Id]
+	case in.Name != "":
+		return t.byName[nameKey(in.Name)]
+	case in.AliasId != "":
+		return t.byAliasID(in.AliasId)
+	}
+	_, m := s.mounts.ByAccessor(v, in.AliasMountAccessor)
+	if m == nil {
+		return nil
+	}
+	return t.byAlias[m.Accessor+"/"+groupName(m.Engine, in.AliasName)]
 }
 
 func (s *Store) groupAnswer(call *engine.Call, find func(*Table) *group) (*conclavev1.Group, error) {
