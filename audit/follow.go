@@ -54,6 +54,8 @@ type Follower struct {
 	dir  string
 	log  *Log // nil if no node has the log open
 	next Position
+	// damaged counts the lines that were read after the record before next.
+	damaged uint64
 
 	file  io.ReadCloser
 	in    *bufio.Reader
@@ -79,7 +81,7 @@ func (f *Follower) Position() Position { return f.next }
 // Reset continues at another position, and releases the open file until the next line is read.
 func (f *Follower) Reset(to Position) {
 	f.Close()
-	f.next = to
+	f.next, f.damaged = to, 0
 }
 
 // Close releases the open file.
@@ -109,17 +111,26 @@ func (f *Follower) Next() (Line, error) {
 			return Line{}, err
 		}
 		switch n, ok := numberOf(text); {
+		case ok && n+1 == f.next: // the follower is looking for its position
+			f.damaged = 0
 		case !ok || n < f.next:
+			f.damaged++
 		case n == f.next:
-			f.next++
+			f.next, f.damaged = n+1, 0
 			return Line{N: n, Text: text, Header: isHeader(text)}, nil
 		case isIntact(text): // a damaged number must not skip the lines that follow it
 			f.held = text
 			return Line{}, f.skipTo(min(n, end))
+		default:
+			f.damaged++
 		}
 	}
 	return Line{}, io.EOF
 }
+
+// DamagedTail returns the number of lines after the last record that Next could read. No gap
+// reports them, because no intact record follows. It is valid after Next has returned io.EOF.
+func (f *Follower) DamagedTail() uint64 { return f.damaged }
 
 func isIntact(line []byte) bool {
 	p, ok := parsePlace(line)
@@ -128,7 +139,7 @@ func isIntact(line []byte) bool {
 
 func (f *Follower) skipTo(n Position) *Gap {
 	gap := &Gap{First: f.next, Last: n - 1}
-	f.next = n
+	f.next, f.damaged = n, 0
 	return gap
 }
 

@@ -95,6 +95,36 @@ func TestFollowerNamesWhatIsMissing(t *testing.T) {
 }
 
 // After a power failure, the numbers of unsynced records are used again.
+// Only an intact line revealed the damage before it, so damage at the end went unnoticed.
+func TestFollowerCountsADamagedTail(t *testing.T) {
+	t.Parallel()
+	l := followedLog(t)
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	paths, err := segments(l.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	newest := paths[len(paths)-1]
+	intact, err := os.ReadFile(newest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := intact[bytes.LastIndexByte(intact[:len(intact)-1], '\n')+1:]
+	for tail, want := range map[string]uint64{"": 0, "being written": 0, "damaged\n": 1, "damaged\n\n": 2, string(last[:len(last)-9]) + "\n": 1} {
+		if err := os.WriteFile(newest, append(bytes.Clone(intact), tail...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, from := range []Position{0, 57, l.SyncedTo() - 1} {
+			f := FollowDir(l.dir, from)
+			if _, gaps := followAll(t, f); len(gaps) != 0 || f.DamagedTail() != want {
+				t.Errorf("from %d with the tail %q: got the gaps %v and %d damaged lines, want %d", from, tail, gaps, f.DamagedTail(), want)
+			}
+		}
+	}
+}
+
 func TestFollowerWaitsForTheSync(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

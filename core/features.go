@@ -44,7 +44,7 @@ type Features struct {
 	Domains []domain.Domain
 	Callers CallerObserver
 	// AdoptProfile adds the production profile to the first transaction of a new cluster.
-	AdoptProfile func(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, error)
+	AdoptProfile func(tx *state.Tx) (*conclavev1.ProfileStatus, error)
 	// Rotators returns the webhooks to which the rotation policies of a namespace send values.
 	Rotators func(*state.View) ([]string, error)
 }

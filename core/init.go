@@ -137,9 +137,6 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	if err := state.Write(tx, authority.CertificatePath(cert.Serial, cert.Fingerprint), cert, cert.Expires.Seconds); err != nil {
 		return err
 	}
-	if out.Profile = f.Request.Profile; out.Profile != "" {
-		mounts.Entries[0].Mount.RequiredMetadata = mount.ProfileLabels
-	}
 	if err := state.Write(tx, mount.TablePath, mounts, 0); err != nil {
 		return err
 	}
@@ -149,8 +146,8 @@ func (c *Core) writeFirst(ctx context.Context, f InitConfig, out *conclavev1.Ini
 	if err := checkpoint.Init(tx); err != nil {
 		return err
 	}
-	if out.Profile != "" {
-		if _, err := c.features.AdoptProfile(tx, now); err != nil {
+	if out.Profile = f.Request.Profile; out.Profile != "" {
+		if _, err := c.features.AdoptProfile(tx); err != nil {
 			return err
 		}
 	}

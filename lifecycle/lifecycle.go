@@ -22,7 +22,6 @@ import (
 // Features are the domains of this group, and the stores that others use.
 type Features struct {
 	Domains     []domain.Domain
-	Profile     *profile.Store
 	Rotations   *rotation.Store
 	Teams       *team.Store
 	Apps        *app.Store
@@ -40,13 +39,12 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 	apps.StopSchedules, apps.Rollouts, apps.Leases = rotation.StopSchedules, rollouts, s.Leases
 	services := variables.New(s, apps, rotations)
 	s.Mounts.DirectoryLabels, s.Mounts.References = variables.DirectoryLabels, services
-	profiles := profile.New(s.Host, s.Mounts, s.Replication)
 	syncs := secretsync.New(secretsync.Parts{
 		Host: s.Host, Mounts: s.Mounts, Tokens: s.Tokens, Guard: s.Guard, Feed: s.Feed, TokenFiles: tokenFiles,
 	})
 	teams := &team.Store{Services: s, Apps: apps}
 	apps.FollowGrants, s.Policies.MissingRole = teams.FollowGrants, teams.MissingRole
-	return Features{Profile: profiles, Teams: teams, Apps: apps, Enrollments: enrollments, Rotations: rotations, Domains: []domain.Domain{
+	return Features{Teams: teams, Apps: apps, Enrollments: enrollments, Rotations: rotations, Domains: []domain.Domain{
 		rotations.Domain(),
 		enrollments.Domain(),
 		apps.Domain(),
@@ -55,7 +53,7 @@ func New(s *core.Services, tokenFiles map[string]secretsync.TokenFile) Features 
 		services.Domain(),
 		teams.Domain(),
 		person.Store{Services: s}.Domain(),
-		profiles.Domain(),
+		profile.New(s.Host).Domain(),
 		syncs.Domain(),
 		(&move.Store{Services: s}).Domain(),
 		(&search.Store{Mounts: s.Mounts, Inventory: s.Inventory}).Domain(),

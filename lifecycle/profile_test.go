@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -53,13 +54,28 @@ func TestAdoptionDoesWhatThePreviewShows(t *testing.T) {
 	if login := s.Must(engine.Write, "auth/new/login", &conclavev1.AppRoleLoginRequest{RoleId: "app", SecretId: id}).(*conclavev1.LoginResponse); login.TtlSeconds != 3600 {
 		t.Errorf("a login token lasts %d seconds", login.TtlSeconds)
 	}
-	if s.JSON(engine.Write, "sys/dr/token", "")["consent_nonce"] == "" {
-		t.Error("a pairing token needs no consent")
-	}
 	s.JSON(engine.Write, "secret/data/unlabeled", `{"data": {"user": "app"}}`)
 	if again := s.JSON(engine.Read, "sys/profile", ""); again["name"] != "production" || len(again["changes"].([]any)) != 0 {
 		t.Errorf("after the adoption: %v", again)
 	}
+}
+
+// The profile required labels in each new mount, which Vault's clients do not send.
+func TestOnlyTheirOwnSettingMakesMountsRequireLabels(t *testing.T) {
+	t.Parallel()
+	const value = `{"data": {"user": "app"}}`
+	s := setUpProfile(t)
+	s.JSON(engine.Write, "sys/mounts/strict", `{"type": "kv-v2", "required_metadata": ["class", "owner", "environment"]}`)
+	if status := s.JSON(engine.Write, "sys/profile", adopt); strings.Contains(fmt.Sprint(status), "require") {
+		t.Errorf("the adoption reports %v", status)
+	}
+	s.JSON(engine.Write, "sys/mounts/new", `{"type": "kv-v2"}`)
+	s.JSON(engine.Write, "new/data/a", value)
+	if _, err := s.Do(s.Request(engine.Write, "strict/data/a", &conclavev1.CallRequest{Input: []byte(value)})); len(fault.MissingLabels(err)) != 3 {
+		t.Errorf("a mount that required labels: %v", err)
+	}
+	s.JSON(engine.Write, "sys/labels/strict", `{"required": []}`)
+	s.JSON(engine.Write, "strict/data/a", value)
 }
 
 // A policy for a class is more specific than one without labels, and would stop its rotations.
@@ -90,9 +106,9 @@ func TestProfileCoversLaterNamespaces(t *testing.T) {
 	s.JSON(engine.Write, "sys/namespaces/team", "")
 	team := *s
 	team.Namespace = "team"
-	team.JSON(engine.Write, "sys/mounts/kv", `{"type": "kv-v2"}`)
-	if _, err := team.Do(team.Request(engine.Write, "kv/data/db", &conclavev1.CallRequest{Input: []byte(`{"data": {"user": "app"}}`)})); err == nil {
-		t.Error("a new mount accepts a secret without labels")
+	team.JSON(engine.Write, "sys/mounts/db", `{"type": "database"}`)
+	if got := defaultTTL(&team, "db"); got != 900 {
+		t.Errorf("the default TTL of a new mount is %d", got)
 	}
 	defer s.RunJobs("profile")()
 	testwait.Eventually(t, func() error {

@@ -41,15 +41,12 @@ func TestNamesakes(t *testing.T) {
 			t.Errorf("got %v, %v", out, err)
 		}
 	}
-	lead.warns(engine.Write, add, `{"member": "otto", "role": "viewer", "environments": "dev,staging,prod"}`, "applies to staff:otto, and not to entity:otto")
 	const share = "sys/sharing/secret/web/shop/dev/config"
-	lead.rejects(share, `{"with": "otto"}`, "ambiguous")
 	lead.write(share, `{"with": "staff:otto"}`)
 	operator.warns(engine.Write, "sys/findings/sources/a", `{"owner": "lead"}`, "only a label")
 	if operator.Write("sys/findings/sources/a", `{"owner": "staff:lead"}`)["owner_id"] == "" {
 		t.Error("a login cannot own a source")
 	}
-	operator.warns(engine.Read, "sys/breakglass/plan", `{"selector": ["entity=otto"]}`, "not to staff:otto")
 	operator.warns(engine.Read, "sys/breakglass/plan", `{"selector": ["alias=otto"]}`, "does not select entity:otto")
 	operator.warns(engine.Read, "sys/audit-search", `{"by": "otto"}`, "The search covers")
 	if found := operator.Must(engine.Read, "sys/audit-search/secret/web/shop/prod", &conclavev1.AuditSearchRequest{By: "otto"}); len(found.(*conclavev1.AuditSearchResponse).Entries) != 2 {
@@ -57,6 +54,40 @@ func TestNamesakes(t *testing.T) {
 	}
 	operator.reports("sys/access/offboard", `{"person": "staff:otto"}`, "offboard entity:otto")
 	operator.warns(engine.Write, "sys/approval-requirements/secret/web", `{"approvers": ["lead"]}`, "now fail")
+}
+
+// Each feature preferred the login or the entity, so a request succeeded for one person while the
+// other kept their access.
+func TestAmbiguousNamesAreRejectedEverywhere(t *testing.T) {
+	operator, lead := setUpTeams(t, nil)
+	operator.Person("otto")
+	operator.Secret("guarded", "pay", "prod")
+	lead.write(add, `{"member": "staff:otto", "role": "viewer", "environments": "dev,staging,prod"}`)
+	login := operator.login(`{"name": "otto"}`)
+	for _, r := range []struct {
+		verb        engine.Verb
+		path, input string
+	}{
+		{engine.Write, add, `{"member": "NAME", "role": "viewer", "environments": "dev,staging,prod"}`},
+		{engine.Write, "sys/teams/pay", `{"admins": ["NAME"]}`},
+		{engine.Write, "sys/sharing/secret/web/shop/dev/config", `{"with": "NAME"}`},
+		{engine.Write, "sys/findings/sources/a", `{"owner": "NAME"}`},
+		{engine.Write, "sys/access/reviews", `{"owner": "web", "reviewers": ["NAME"]}`},
+		{engine.Write, "sys/approval-requirements/secret/guarded", `{"approvers": ["NAME"]}`},
+		{engine.Read, "sys/people", `{"person": "NAME"}`},
+		{engine.Read, "sys/breakglass/plan", `{"selector": ["entity=NAME"]}`},
+		{engine.Write, remove, `{"member": "NAME", "dry_run": true}`},
+		{engine.Write, "sys/access/offboard", `{"person": "NAME"}`},
+	} {
+		_, err := operator.try(r.verb, r.path, strings.Replace(r.input, "NAME", "otto", 1))
+		if text := fmt.Sprint(err); !fault.Is(err, fault.Invalid) || !strings.Contains(text, "entity:otto") || !strings.Contains(text, "staff:otto") {
+			t.Errorf("%s with an ambiguous name: %v", r.path, err)
+		}
+		login.reads("dev", "prod")
+		if _, err := operator.try(r.verb, r.path, strings.Replace(r.input, "NAME", "staff:otto", 1)); err != nil {
+			t.Errorf("%s with a qualified name: %v", r.path, err)
+		}
+	}
 }
 
 func TestGeneratedRulesAndDenies(t *testing.T) {

@@ -200,7 +200,6 @@ func (w *world) prepareForms() (mounts []string, examples map[string]formExample
 		"sys/breakglass/settings":                                             {omitted: "only the first settings are written directly; an order changes them"},
 		"sys/certificates":                                                    {omitted: adds},
 		"sys/config/cors":                                                     {first: "https://" + address, second: peer.URL},
-		"sys/dr/consent/attempt":                                              {omitted: ceremony},
 		"sys/dr/promote/attempt":                                              {omitted: ceremony},
 		"sys/enrollment/tokens":                                               {omitted: adds},
 		"sys/entity-cleanup/{path}":                                           {at: pairs("jwt"), exists: true, first: "8640000", second: "9640000"},

@@ -118,7 +118,7 @@ func roleCell(m *conclavev1.TeamMember) view.Cell {
 // askWhichPerson turns a field into a list of namesakes, and fails, if its name is ambiguous.
 func (r *request) askWhichPerson(f *view.Field) error {
 	found, err := read[conclavev1.Namesakes](r, "sys/namesakes", fields{"name": r.field(f.Name)})
-	if err != nil || len(found.Namesakes) == 0 { // the change itself still warns
+	if err != nil || len(found.Namesakes) == 0 { // the server still rejects an ambiguous name
 		return nil
 	}
 	f.Control = view.Select

@@ -122,7 +122,6 @@ func TestDrillRotatesTransitKeys(t *testing.T) {
 	c := clienttest.Connect(t, config)
 	must[json.RawMessage](t)(c.Call(t.Context(), "write", "sys/mounts/transit", map[string]any{"type": "transit"}))
 	must[json.RawMessage](t)(c.Call(t.Context(), "write", "transit/keys/a", nil))
-	adoptProductionProfile(t, config)
 	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
 	if verdicts(r) != "Approvers false, "+basics+", Recovery true, Engine transit true" {
 		t.Errorf("the checks are %v", r.Checks)
@@ -141,17 +140,8 @@ func TestDrillChecksRevocationLists(t *testing.T) {
 	} {
 		must[json.RawMessage](t)(c.Call(t.Context(), "write", call[0], json.RawMessage(call[1])))
 	}
-	adoptProductionProfile(t, config)
 	r := must[*conclavev1.SignedDrillReport](t)(drill.Run(t.Context(), config)).Report
 	if verdicts(r) != "Approvers false, Order true, Engine pki true, Engine ssh true, Logins true, Outside the scope true, Recovery true" {
 		t.Errorf("the checks are %v", r.Checks)
-	}
-}
-
-// adoptProductionProfile makes the drill's mounts require labels.
-func adoptProductionProfile(t *testing.T, config client.Config) {
-	t.Helper()
-	if _, err := clienttest.Connect(t, config).Call(t.Context(), "write", "sys/profile", map[string]any{"name": "production"}); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -86,8 +86,8 @@ func (s *scope) plant(ctx context.Context) error {
 	return nil
 }
 
-// mount enables an engine without the labels that the production profile requires. With an owner
-// or an environment, real policies could select a canary.
+// mount enables an engine without the labels that the production profile of 0.7.0 requires. With an
+// owner or an environment, real policies could select a canary.
 func (s *scope) mount(ctx context.Context, path, engine string) error {
 	input := fields{"type": engine}
 	if engine == "kv" { // Vault's API would take it for the unversioned engine

@@ -177,7 +177,7 @@ func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 	}
 	const pods, words, ttl = "write auth/pods/role/any bound_service_account_namespaces=NAMESPACES", "write db/config/postgresql-words allow_insecure=false", "write sys/mounts/db/tune default_lease_ttl=15m"
 	suggests("write auth/cert/config bind_only_renewal=false", pods, "write db/config/mysql allow_insecure=false", "write db/config/postgresql allow_insecure=false",
-		words, "mount labels db --require class,owner,environment", ttl)
+		words, ttl)
 
 	for _, name := range []string{"mysql", "postgresql"} {
 		post(t, to, "db/config/"+name, `{"password": "p", "verify_connection": false}`)
@@ -187,7 +187,6 @@ func TestItemsBehaveAsInVaultUntilTheyAreMadeStricter(t *testing.T) {
 		}
 	}
 	post(t, to, "auth/cert/config", `{"bind_only_renewal": false}`)
-	post(t, to, "sys/labels/db", `{"required": ["owner"]}`)
 	connect("b")
 	if r := update(t, from, to); r.Updated["connections"] != 5 || read(t, to, "ssh/roles/a")["default_extensions_required"] != true {
 		t.Errorf("the update reports %+v", r)

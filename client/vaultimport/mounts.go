@@ -72,18 +72,13 @@ func withSystemTTLs(effective object, own ownSettings) object {
 	return input
 }
 
-// undoProfile removes what the production profile gives a new mount if the run has no ledger.
+// undoProfile removes the default TTL that the production profile gives a new mount if the run has
+// no ledger.
 func (i *importer) undoProfile(ctx context.Context, at, path string, theirs object) error {
 	m, err := i.ourMount(ctx, path)
 	if err == nil && theirs["default_lease_ttl"] == nil && chosen(m.Config)["default_lease_ttl"] != nil {
 		if _, err = i.put(ctx, path+"/tune", object{"default_lease_ttl": asJSON("system")}); errors.Is(err, client.ErrDenied) {
 			i.left(at, "the production profile has shortened its default TTL: write default_lease_ttl=system to %s/tune", path)
-			err = nil
-		}
-	}
-	if err == nil && len(m.Required) > 0 {
-		if _, err = i.put(ctx, "sys/labels/"+at, object{"required": json.RawMessage("[]")}); errors.Is(err, client.ErrDenied) {
-			i.noteLabels(at)
 			err = nil
 		}
 	}

@@ -271,8 +271,11 @@ These commands print their normal output and then exit with code %[2]d:
 | 'agent ready' | The agent is not running, has not written its files, or is denied a secret. |
 | 'database health' | A connection is unhealthy. |
 | 'policy why' | The request would be denied. |
-| 'audit verify' | The log was modified. |
-| 'audit search', 'audit checkpoint', 'policy unused' | A node did not respond. |
+| 'operator seal', 'namespace seal' | A node has not confirmed that it is sealed. |
+| 'write', 'approval run' | An item of a batch has failed. |
+| 'audit verify' | The log was modified, or no checkpoint covers it. |
+| 'audit ship' | Records are missing or damaged, or the receiver rejected events. |
+| 'audit search', 'audit checkpoint', 'policy unused', 'transit usage' | A node did not respond. |
 | 'policy what-if' | A request would be denied, or a node did not respond. |
 | 'scan' | The scan is incomplete, and '--allow-incomplete' is not set. |
 | 'env find' | An environment that your policies let you search was skipped, and '--allow-incomplete' is not set. |

@@ -107,7 +107,7 @@ func (s *Router) enableMount(ctx context.Context, call *engine.Call, in *conclav
 	if added := s.mounted(tx.View, entry); added.Authority() != nil {
 		added.Release(tx)
 	}
-	return &conclavev1.EnableMountResponse{}, s.addNew(ctx, call, entry)
+	return &conclavev1.EnableMountResponse{}, addNew(ctx, call, entry)
 }
 
 // checkMountPath refuses paths that belong to the cluster or to a namespace in this one.

@@ -93,11 +93,15 @@ func addImported(tx *state.Tx, e *peerv1.MountTable_Entry) error {
 	return state.Write(tx, TablePath, table, 0)
 }
 
+// formerProfileLabels are those that the production profile required in the initial mount, up to
+// version 0.7.0.
+var formerProfileLabels = []string{"class", "owner", "environment"}
+
 func isUnused(tx *state.Tx, e *peerv1.MountTable_Entry) bool {
 	for range tx.Below(e.Id+"/").Scan("", "") {
 		return false
 	}
 	m, initial := e.Mount, Initial()
 	return m.Path == initial.Path && m.Type == initial.Type && m.Description == initial.Description && proto.Size(m.Config)+proto.Size(m.Labels) == 0 &&
-		(len(m.RequiredMetadata) == 0 || slices.Equal(m.RequiredMetadata, ProfileLabels))
+		(len(m.RequiredMetadata) == 0 || slices.Equal(m.RequiredMetadata, formerProfileLabels))
 }

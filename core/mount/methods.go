@@ -57,7 +57,7 @@ func (s *Router) enableMethod(ctx context.Context, call *engine.Call, in *concla
 		return nil, err
 	}
 	entry.Config = config
-	return new(conclavev1.AuthMethodEmpty), s.addNew(ctx, call, entry)
+	return new(conclavev1.AuthMethodEmpty), addNew(ctx, call, entry)
 }
 
 func (s *Router) checkMethodPath(path string) error {

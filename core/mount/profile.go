@@ -3,7 +3,6 @@ package mount
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,9 +26,6 @@ func ProfileHasTurns(root *state.View) bool {
 	x := root.Index(ProfilePath)
 	return x != nil && x.Version == ProfileTurnsVersion
 }
-
-// ProfileLabels are the labels that the production profile requires.
-var ProfileLabels = []string{"class", "owner", "environment"}
 
 // ProfileTTL returns the default TTL that the production profile gives the tokens or leases of a
 // mount, in seconds. It is 0 if the profile has none for the mount.
@@ -69,15 +65,8 @@ func SetProfileTTL(e *peerv1.MountTable_Entry) bool {
 	return true
 }
 
-// CanRequireLabels reports whether the credentials of a mount have labels of their own.
-func (s *Router) CanRequireLabels(m *conclavev1.Mount) bool {
-	e := s.Engines[m.Type]
-	isMethod := strings.HasPrefix(m.Path, Auth) // the types aws and ldap name both
-	return !isMethod && e != nil && e.Credentials != nil && e.Credentials.Labels != nil
-}
-
 // addNew adds a mount or auth method that a caller enables, with the defaults of the profile.
-func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountTable_Entry) error {
+func addNew(ctx context.Context, call *engine.Call, e *peerv1.MountTable_Entry) error {
 	tx := state.Whole(call.Tx)
 	if err := cmp.Or(checkSystemTTLs(e.Config), checkSystemTTLs(e.Mount.Config)); err != nil {
 		return err
@@ -86,22 +75,11 @@ func (s *Router) addNew(ctx context.Context, call *engine.Call, e *peerv1.MountT
 	if err != nil {
 		return err
 	}
-	if access.CalledBy(ctx).Kept != nil { // the clients of an imported mount rely on its TTLs, and send no labels
+	if access.CalledBy(ctx).Kept != nil { // the clients of an imported mount rely on its TTLs
 		return addImported(tx, e)
 	}
-	if !production {
-		return addMount(tx, e)
-	}
-	SetProfileTTL(e)
-	switch m := e.Mount; {
-	case s.CanRequireLabels(m):
-		required := slices.Concat(ProfileLabels, slices.DeleteFunc(slices.Clone(m.RequiredMetadata), func(name string) bool { return slices.Contains(ProfileLabels, name) }))
-		if err := s.label(m, &conclavev1.MountLabels{Required: required}); err != nil {
-			return err
-		}
-		call.Warn("The production profile requires a class, an owner and an environment for everything in this mount; see sys/labels/%s", m.Path)
-	case !strings.HasPrefix(m.Path, Auth) && (m.Labels.GetOwner() == "" || m.Labels.GetEnvironment() == ""):
-		call.Warn("The secrets of a %s mount have no labels of their own; set owner and environment at sys/labels/%s", m.Type, m.Path)
+	if production {
+		SetProfileTTL(e)
 	}
 	return addMount(tx, e)
 }

@@ -210,7 +210,7 @@ func TestProductionProfileAcceptsOldData(t *testing.T) {
 	if self, err := r.By(r.AppRole("web").Bearer).Lookup(); err != nil || self.TtlSeconds != 32*24*3600 {
 		t.Errorf("a login got %v, %v", self, err)
 	}
-	r.Write("sys/mounts/own", `{"type": "kv-v2"}`)
+	r.Write("sys/mounts/own", `{"type": "kv-v2", "required_metadata": ["owner"]}`)
 	r.Write("own/data/a", value)
 	r.Person("dana").Rejects(engine.Write, "own/data/b", value, "owner")
 	r.finish()

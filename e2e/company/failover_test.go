@@ -24,9 +24,7 @@ func TestAgentFollowsFailoverAndFailback(t *testing.T) {
 	c := company.Start(t)
 	east, west := c.Cluster, harness.Start(t, harness.Options{Nodes: 1})
 	c.Lead.Run("import", "env", c.Lead.WriteFile(".env", "STEP=none\n"), secret)
-	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
-	west.Run(token, "operator", "dr", "follow")
+	west.Run(east.PairingToken(), "operator", "dr", "follow")
 	awaitCopy(t, west)
 
 	files := filepath.Join(t.TempDir(), "files")
@@ -84,7 +82,7 @@ func TestServerSurvivesALostRenewal(t *testing.T) {
 	east.Run("", "app", "create", "payments/billing", "--env", "prod", "--identity", "cert", "--out", token)
 	east.Run("v", "kv", "put", company.Prod+"/config", "K=-")
 	east.Run("", "enroll", "--token-file", token, "--context", "server")
-	west.Run(east.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
+	west.Run(east.PairingToken(), "operator", "dr", "follow")
 	awaitCopy(t, west)
 	read := []string{"kv", "get", company.Prod + "/config", "--context", "server"}
 	east.Run("", read...)
@@ -149,9 +147,7 @@ func TestOperatorMovesToTheNewPrimary(t *testing.T) {
 	c := company.Start(t)
 	east, west, other := c.Cluster, harness.Start(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1})
 	c.Alice.Run("env", "token", "create", "--service", "payments/billing", "--env", "prod", "--name", "before")
-	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
-	west.Run(token, "operator", "dr", "follow")
+	west.Run(east.PairingToken(), "operator", "dr", "follow")
 	awaitCopy(t, west)
 	for _, n := range east.Nodes {
 		n.Kill()
@@ -193,9 +189,7 @@ func TestServersThatMissedThePairingFollow(t *testing.T) {
 	program := c.Server.Start("run", "--path", secret, "--jitter", "0s", "--", "sh", "-c", `echo "has $STEP"; exec sleep 3600`)
 	program.Await("has before")
 
-	token := east.Run("", "operator", "dr", "token")
-	east.Run(sharesOf(east), "operator", "share", "submit", "consent")
-	west.Run(token, "operator", "dr", "follow")
+	west.Run(east.PairingToken(), "operator", "dr", "follow")
 	awaitCopy(t, west)
 	promote(west)
 	if out := idle.Run("run", "--path", secret, "--", "printenv", "STEP"); !strings.Contains(out, "before") {

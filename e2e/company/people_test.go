@@ -50,13 +50,14 @@ func TestOffboardingALoginAndAnOperatorWithOneName(t *testing.T) {
 	}
 
 	c.Alice.Run("access", "offboard", "developer", "--dry-run")
+	_, err := c.Alice.Try("access", "offboard", "bob", "--yes")
+	contains(fmt.Sprint(err), "exit status 2", "ambiguous", "entity:bob", "userpass:bob")
+	login.Run(run...)
 	for range 2 {
-		report, err := c.Alice.Try("access", "offboard", "bob", "--yes")
-		contains(fmt.Sprint(report, err), "Disabled userpass:bob", `web/shop \(prod\) STRIPE_KEY`, "offboard entity:bob", "exit status 2", "ambiguous")
+		contains(c.Alice.Run("access", "offboard", "userpass:bob", "--yes"), "Disabled userpass:bob", `web/shop \(prod\) STRIPE_KEY`, "offboard entity:bob")
 	}
 	c.Bob.Run(run...)
 	contains(c.Alice.Run("access", "offboard", "entity:bob", "--yes"), `web/shop \(prod\) STRIPE_KEY`)
-	c.Alice.Run("access", "offboard", "bob", "--yes")
 	for _, u := range []*company.User{login, c.Bob} {
 		if _, err := u.Try("kv", "get", "secret/web/shop/prod/config"); err == nil {
 			t.Error("an offboarded person reads production")

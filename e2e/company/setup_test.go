@@ -59,9 +59,6 @@ func TestCompanyIsSetUpForProduction(t *testing.T) {
 	if status := c.Bob.Run("operator", "status"); strings.Count(status, "Warning") != strings.Count(status, "snapshots stay in")+strings.Count(status, "no webhook receives") {
 		t.Errorf("the status asks for more:\n%s", status)
 	}
-	if _, err := c.Alice.Try("kv", "put", "secret/unlabeled", "a=b"); err == nil || !strings.Contains(err.Error(), "missing: class, owner, environment") {
-		t.Errorf("a secret without labels: %v", err)
-	}
 
 	for _, directory := range []string{company.Dev, company.Prod, company.Deploy} {
 		c.Lead.Input("DIRECTORY="+directory).Run("import", "env", "-", directory+"/config")

@@ -132,12 +132,16 @@ func awaitOldestFormat(t testing.TB, n *harness.Node) {
 	})
 }
 
-// verifyAudit verifies the audit log of a node, and returns the number of its records.
+// verifyAudit verifies the hash chain of a node's audit log, and returns the number of its records.
 func verifyAudit(t testing.TB, c *harness.Cluster, n *harness.Node) int {
 	t.Helper()
-	var verified struct{ Next int }
-	if err := json.Unmarshal([]byte(c.Run("", "audit", "verify", filepath.Join(n.Dir, "audit"), "-o", "json")), &verified); err != nil || verified.Next == 0 {
-		t.Fatalf("the audit log of %s has no verified records: %v", n.ID, err)
+	var verified struct {
+		Bad  any
+		Next int
+	}
+	out, unanchored := c.Try("", "audit", "verify", filepath.Join(n.Dir, "audit"), "-o", "json")
+	if err := json.Unmarshal([]byte(out), &verified); err != nil || verified.Bad != nil || verified.Next == 0 {
+		t.Fatalf("the audit log of %s has no intact hash chain: %v, %v\n%s", n.ID, err, unanchored, out)
 	}
 	return verified.Next
 }

@@ -34,10 +34,9 @@ var notRestored = regexp.MustCompile(`^as |^(in \S+ )?\S+ (` + strings.Join([]st
 var restored = []correction{
 	{request: regexp.MustCompile(``), field: regexp.MustCompile(`^data\.(cluster|revision\.epoch)$`)},
 	{request: regexp.MustCompile(`^GET sys/quotas/lease-count/`), field: regexp.MustCompile(`^data\.counter$`)},
-	// Syncs are paused, an import must be repeated, and a pairing needs no consent yet.
+	// Syncs are paused, and an import must be repeated.
 	{request: regexp.MustCompile(`^GET sys/(copies|sync/\w+)$`), field: regexp.MustCompile(`\.(checked|copies\.current|detail|state)$`)},
 	{request: regexp.MustCompile(`^GET sys/imports/`), field: regexp.MustCompile(`^data\.(blocker|complete|run)$`)},
-	{request: regexp.MustCompile(`^GET sys/profile$`), field: regexp.MustCompile(`^data\.changes$`), grown: true},
 	// Jobs begin again.
 	{request: regexp.MustCompile(`^GET sys/snapshots/schedule$`), field: regexp.MustCompile(`^data\.(advice|due|failure|newest|next)`)},
 	{request: regexp.MustCompile(`^GET sys/webhooks/late$`), field: regexp.MustCompile(`^data\.(failure|waiting)$`)},

@@ -97,8 +97,8 @@ var once = []struct {
 	{command: "env token create", args: "--app team/$N --env dev --name test", shows: `cv-service\.\S{40,}`, before: "conclave app create team/$N --env dev --identity token"},
 	{command: "operator join-token", args: "$N", shows: `^\S{40,}\n$`},
 	{
-		command: "audit verify", args: "$AUDIT --out $N", files: true, shows: "intact",
-		before: "conclave audit verify $AUDIT --out $N", meanwhile: "conclave audit verify $AUDIT --checkpoint $N", after: "conclave audit verify $AUDIT --checkpoint $N",
+		command: "audit verify", args: "$AUDIT --checkpoint $N.first --out $N", files: true, shows: "intact",
+		before: "conclave audit verify $AUDIT --out $N.first || test $? = 2; cp $N.first $N", meanwhile: "conclave audit verify $AUDIT --checkpoint $N", after: "conclave audit verify $AUDIT --checkpoint $N",
 	},
 	{command: "read", args: "sys/policies/acl/default --wrap-ttl 5m", shows: `cvs_\S+`},
 	{command: "list", args: "sys/policies/acl --wrap-ttl 5m", shows: `cvs_\S+`},
@@ -136,7 +136,6 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	operator unseal, operator upgrade-check, policy delete, policy list, policy paths, policy show, policy why, policy write,
 	rotation calendar, rotation except, rotation impact, rotation now, rotation pause, rotation policy, rotation report, rotation resume,
 	rotation serve, rotation test, rotation why, run, server, status, token show, token list, token renew, token revoke, webhook delete, webhook list, webhook test,
-	operator dr consent disable, operator dr consent enable,
 	operator dr follow, operator dr limit, operator dr promote start,
 	operator dr status, operator dr token, operator dr unpair, operator dr unreplicated,
 	operator setup, operator diagnose, operator dr resume, operator seals add, operator seals check, operator seals list, operator seals remove,

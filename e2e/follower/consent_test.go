@@ -63,11 +63,8 @@ func TestPairingNeedsConsent(t *testing.T) {
 		out := a.must("write", "sys/dr/token", nil)
 		return fields{"token": out.text("token")}, out.text("consent_nonce")
 	}
-	a.refuses("does not require", "write", attempt, nil)
-	earlier, _ := token()
-	a.must("write", "sys/dr/config", fields{"require_consent": true})
-	b.refuses("", "write", "sys/dr/follow", earlier)
-	a.refuses("key holders", "write", "sys/dr/config", fields{"require_consent": false})
+	a.refuses("", "write", attempt, nil)
+	a.refuses("require_consent", "write", "sys/dr/config", fields{"require_consent": false})
 
 	// Consent applies to one token.
 	replaced, stale := token()
@@ -81,7 +78,7 @@ func TestPairingNeedsConsent(t *testing.T) {
 	b.refuses("", "write", "sys/dr/follow", canceled)
 
 	valid, nonce := token()
-	if out := a.must("read", attempt, nil); out.text("purpose") != "pair" || out.text("nonce") != nonce {
+	if out := a.must("read", attempt, nil); out.text("nonce") != nonce {
 		t.Errorf("the ceremony is %v", out)
 	}
 	a.refuses("", "write", update, fields{"key": b.shares[0], "nonce": nonce})
@@ -92,19 +89,8 @@ func TestPairingNeedsConsent(t *testing.T) {
 	b.must("write", "sys/dr/follow", valid)
 	b.catchesUp()
 
-	// Neither an unpairing nor a canceled ceremony turns the setting off.
-	a.must("delete", "sys/dr/partner", nil)
-	a.must("write", attempt, nil)
-	a.must("delete", attempt, nil)
-	if a.must("read", "sys/dr/status", nil)["require_consent"] != true {
-		t.Fatal("the setting is off without the key holders' consent")
-	}
-	a.agree(update, a.must("write", attempt, nil).text("nonce"))
-	if _, nonce := token(); nonce != "" {
-		t.Error("a token needs consent after the key holders have turned the setting off")
-	}
 	a.halt()
-	want := []string{"required", "pairing agreed", "pairing agreed", "no longer required"}
+	want := []string{"pairing agreed", "pairing agreed"}
 	if got := a.events("sys/dr/consent", "consent"); !slices.Equal(got, want) {
 		t.Errorf("the audit events are %q, want %q", got, want)
 	}

@@ -153,7 +153,7 @@ func followOther(t *testing.T) (follower, other local) {
 	b.must("delete", "sys/dr/partner", nil)
 	a.halt()
 	b.must("write", "sys/dr/config", fields{"max_rate": 16 << 10})
-	b.must("write", "sys/dr/follow", fields{"token": c.must("write", "sys/dr/token", nil).text("token"), "discard": true})
+	b.must("write", "sys/dr/follow", fields{"token": c.pairingToken(fields{}), "discard": true})
 	b.await("copying", func(s status) bool { return s.Copying })
 	return b, c
 }

@@ -330,7 +330,7 @@ func TestFollowerCluster(t *testing.T) {
 	a, b := startRemote(t, l), startRemote(t, l)
 	d := newAccounts(a)
 	w, began := write(a, "steady"), time.Now()
-	b.dr(a.dr("", "token", "--advertise", strings.Join(a.peers, ",")), "follow", "--advertise", strings.Join(b.peers, ","))
+	b.dr(a.cluster.PairingToken("--advertise", strings.Join(a.peers, ",")), "follow", "--advertise", strings.Join(b.peers, ","))
 	b.catchesUp()
 	cuts, worst := disturb(t, a, b, l, w)
 	w.mu.Lock()

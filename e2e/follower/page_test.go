@@ -27,12 +27,7 @@ type procedure struct {
 }
 
 var procedures = map[string]procedure{
-	"Pair without consent": {func(*clusters) {}, (*clusters).failOver, 1},
-	"Pair two clusters":    {func(*clusters) {}, (*clusters).failOver, 2},
-	"Stop requiring consent": {
-		func(c *clusters) { c.east.must("write", "sys/dr/config", fields{"require_consent": true}) },
-		func(c *clusters) remote { c.pair(); return c.east }, 1,
-	},
+	"Pair two clusters": {func(*clusters) {}, (*clusters).failOver, 1},
 	"Unpair": {(*clusters).pair, func(c *clusters) remote {
 		c.west.await("rejected", func(s status) bool { return strings.Contains(s.Problem, "revoked") })
 		return c.east

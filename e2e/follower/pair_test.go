@@ -394,7 +394,7 @@ func TestPairing(t *testing.T) {
 	replaced := token(nil)
 	c.must("write", "sys/dr/token", nil)
 	b.refuses("pairing key", "write", "sys/dr/follow", token(fields{"addresses": c.peers}))
-	valid := token(nil)
+	valid := fields{"token": a.pairingToken(fields{})}
 	b.refuses("pairing key", "write", "sys/dr/follow", replaced)
 	a.put("first", "0") // its secrets were named as the cause
 	a.refuses("this cluster issued the token", "write", "sys/dr/follow", valid)

@@ -113,9 +113,17 @@ func (s *site) catchesUp() status {
 // clockSlack is by how much the time of a cluster may differ from that of the test.
 const clockSlack = 20 * time.Millisecond
 
+// pairingToken returns a token to which the key holders have consented.
+func (s *site) pairingToken(input fields) string {
+	s.t.Helper()
+	out := s.must("write", "sys/dr/token", input)
+	s.agree("sys/dr/consent/update", out.text("consent_nonce"))
+	return out.text("token")
+}
+
 func (s *site) follow(primary *site) {
 	s.t.Helper()
-	token := primary.must("write", "sys/dr/token", fields{"addresses": primary.peers}).text("token")
+	token := primary.pairingToken(fields{"addresses": primary.peers})
 	s.must("write", "sys/dr/follow", fields{"token": token, "addresses": s.peers})
 }
 

@@ -55,7 +55,7 @@ type Options struct {
 	Configure func(*Node)
 }
 
-// Production is the profile whose mounts require labels.
+// Production is the profile with short default TTLs.
 const Production = "production"
 
 // Place is where a node runs. The name of the site is its datacenter.
@@ -237,6 +237,22 @@ func (c *Cluster) TryUnseal() error {
 	})
 	_, err := c.Try(strings.Join(c.Shares[:c.threshold], "\n")+"\n", "operator", "unseal")
 	return err
+}
+
+// Seal seals the cluster, also if a node does not confirm that.
+func (c *Cluster) Seal() {
+	c.t.Helper()
+	if out, err := c.Try("", "operator", "seal", "--yes"); err != nil && !strings.Contains(out, "not confirmed by") {
+		c.t.Fatal(err)
+	}
+}
+
+// PairingToken returns a token for a follower cluster, to which the key holders have consented.
+func (c *Cluster) PairingToken(flags ...string) string {
+	c.t.Helper()
+	token := c.Run("", append([]string{"operator", "dr", "token"}, flags...)...)
+	c.Run(strings.Join(c.Shares[:c.threshold], "\n")+"\n", "operator", "share", "submit", "consent")
+	return token
 }
 
 // Join makes all nodes but the first join the cluster, and waits until all are ready.

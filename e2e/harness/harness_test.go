@@ -69,9 +69,9 @@ func TestCaller(t *testing.T) {
 	for name, root := range map[string]Caller{"http": c.HTTP(c.Nodes[0]), "grpc": c.GRPC()} {
 		root.Must(t, "write", "sys/namespaces/"+name, nil)
 		inner := root.In(name)
-		inner.Must(t, "write", "sys/mounts/kv", map[string]string{"type": "kv-v2"}) // a second one in the root namespace would fail
+		inner.Must(t, "write", "sys/mounts/kv", map[string]any{"type": "kv-v2", "required_metadata": []string{"owner"}}) // a second one in the root namespace would fail
 		token := inner.Must(t, "write", "auth/token/create", map[string]string{"policies": "default"}).Fields()["client_token"].(string)
-		for want, caller := range map[string]Caller{"class, owner, environment": inner, "permission denied": inner.As(token)} {
+		for want, caller := range map[string]Caller{"missing: owner": inner, "permission denied": inner.As(token)} {
 			if _, err := caller.Try(t.Context(), "write", "kv/data/a", []byte(`{"data": {"a": "b"}}`)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %q", name, err, want)
 			}

@@ -143,10 +143,8 @@ func suggested(j *job, prefixes ...string) (script string) {
 func TestDevWithTheProductionProfile(t *testing.T) {
 	t.Parallel()
 	s := newShell(t)
-	for _, flags := range []string{"--profile staging --data-dir new", "--profile production --demo"} {
-		if _, stderr, code := s.try("conclave dev " + flags); code != 1 {
-			t.Errorf("dev %s exited with code %d:\n%s", flags, code, stderr)
-		}
+	if _, stderr, code := s.try("conclave dev --profile staging --data-dir new"); code != 1 {
+		t.Errorf("an unknown profile: code %d:\n%s", code, stderr)
 	}
 	s.run("test ! -e new")
 
@@ -156,7 +154,7 @@ func TestDevWithTheProductionProfile(t *testing.T) {
 		s.interact("mkdir -p shop; cd shop; echo PORT=80 >.env\n"+
 			strings.Replace(suggested(cluster, "eval", "conclave env", "conclave run"), "YOUR-PROGRAM", "printenv PORT", 1), "\n")
 		s.mentions(suggested(cluster, "eval", "export")+"conclave operator profile show", "The cluster has the production profile.")
-		s.attach("").fails("conclave kv put secret/unlabeled user=app")
+		s.attach("").run("conclave kv put secret/unlabeled user=app")
 		cluster.stop()
 	}
 

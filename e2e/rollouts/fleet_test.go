@@ -99,7 +99,7 @@ func TestAFleetOutlastsFaults(t *testing.T) {
 	leader.Start()
 	s.Unseal()
 	s.AwaitReady()
-	s.Run("", "operator", "seal", "--yes")
+	s.Seal()
 	<-time.After(3 * time.Minute / s.speedup)
 	s.Unseal()
 	s.AwaitReady()

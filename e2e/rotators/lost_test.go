@@ -29,8 +29,7 @@ type laggingPair struct {
 func startLaggingPair(t *testing.T, useDatabase func(*busyShop)) laggingPair {
 	s := laggingPair{busyShop: startShop(t, 10), west: harness.Start(t, harness.Options{Nodes: 1})}
 	useDatabase(s.busyShop)
-	token := s.Cluster.Run("", "operator", "dr", "token")
-	s.Cluster.Run(strings.Join(s.Cluster.Shares[:3], "\n"), "operator", "share", "submit", "consent")
+	token := s.Cluster.PairingToken()
 	first := s.run(s.server, "--", "sleep", "3600")
 	s.schedule()
 	first.Stop()

@@ -116,7 +116,7 @@ func TestOrderToSealWins(t *testing.T) {
 	c := start(t, 3, map[string]string{"file": keyFile(t, "file")})
 	absent := c.Others(c.Leader())[0]
 	absent.Kill() // it keeps its file, and its own log lacks the order
-	c.Run("", "operator", "seal", "--yes")
+	c.Seal()
 	c.awaitNoFiles("*", c.Others(absent)...)
 	c.restartAll()
 	c.staysSealed(map[string]string{"file": "an operator sealed the cluster"})

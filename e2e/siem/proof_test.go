@@ -76,7 +76,9 @@ func TestExportOfTheSIEMVerifies(t *testing.T) {
 		}
 	}
 	must(0, log.Close())(t)
-	c.Run("", "audit", "verify", forged)
+	if out, err := c.Try("", "audit", "verify", forged); !strings.Contains(out, "intact") || !strings.Contains(fmt.Sprint(err), "no checkpoint covers") {
+		t.Errorf("the rewritten log alone: %v\n%s", err, out)
+	}
 	if out, err := verify(events, forged); err == nil || !strings.Contains(out+err.Error(), "does not match") {
 		t.Errorf("the rewritten log passes: %v\n%s", err, out)
 	}

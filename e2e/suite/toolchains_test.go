@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -105,7 +106,13 @@ func TestNodeChangesItsReleaseOfGo(t *testing.T) {
 			}
 		}
 		var log struct{ Next int }
-		if err := json.Unmarshal(conclave("audit", "verify", filepath.Join(node.Dir, "audit"), "-o", "json"), &log); err != nil || log.Next <= verified {
+		key, checkpoint := filepath.Join(c.Dir, "audit.pub"), filepath.Join(c.Dir, "audit.checkpoint")
+		conclave("audit", "checkpoint", "--out", checkpoint)
+		if err := os.WriteFile(key, conclave("audit", "key"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		report := conclave("audit", "verify", filepath.Join(node.Dir, "audit"), "--key", key, "--checkpoint", checkpoint, "-o", "json")
+		if err := json.Unmarshal(report, &log); err != nil || log.Next <= verified {
 			t.Fatalf("%s has verified %d records, after %d: %v", toolchain, log.Next, verified, err)
 		}
 		verified = log.Next

@@ -38,7 +38,7 @@ func startConclave(t *testing.T) *server {
 	return s
 }
 
-// mountTransit adds a mount whose keys inherit the labels that the production profile requires.
+// mountTransit adds a mount whose keys inherit its labels.
 func mountTransit(t *testing.T, c harness.Caller, path string) {
 	c.Must(t, "write", "sys/mounts/"+path, fields{"type": "transit"})
 	c.Must(t, "write", "sys/labels/"+path, fields{"owner": "shop", "environment": "prod"})

@@ -5,6 +5,7 @@
 package verdicts
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -69,6 +70,16 @@ func (s *split) prints(command string, patterns ...string) string {
 	return out
 }
 
+// failsWith is prints for a command that exits with code 2.
+func (s *split) failsWith(command string, patterns ...string) string {
+	s.t.Helper()
+	out, exit := s.Try("", strings.Fields(command)...)
+	if err := cmp.Or(matchAll(fmt.Sprint(exit), "exit status 2"), matchAll(out, patterns...)); err != nil {
+		s.t.Errorf("%s: %v", command, err)
+	}
+	return out
+}
+
 func matchAll(text string, patterns ...string) error {
 	for _, pattern := range patterns {
 		if !regexp.MustCompile(pattern).MatchString(text) {
@@ -78,8 +89,8 @@ func matchAll(text string, patterns ...string) error {
 	return nil
 }
 
-// checkJSON compares the confirmation in a command's JSON with the partition.
-func (s *split) checkJSON(command string) {
+// checkConfirmation compares the confirmation in a command's JSON with the partition.
+func (s *split) checkConfirmation(out string) {
 	s.t.Helper()
 	var result struct {
 		Confirmation struct {
@@ -87,14 +98,13 @@ func (s *split) checkJSON(command string) {
 			Unconfirmed []struct{ Node, Reason string }
 		}
 	}
-	out := s.prints(command + " -o json")
 	err := json.Unmarshal([]byte(out), &result)
 	var unconfirmed []string
 	for _, missing := range result.Confirmation.Unconfirmed {
 		unconfirmed = append(unconfirmed, missing.Node)
 	}
 	if err != nil || !slices.Equal(result.Confirmation.Confirmed, []string{"n1", "n2"}) || !slices.Equal(unconfirmed, []string{"n3", "n4"}) {
-		s.t.Errorf("%s: %v\n%s", command, err, out)
+		s.t.Errorf("the confirmation differs from the partition: %v\n%s", err, out)
 	}
 }
 
@@ -107,7 +117,7 @@ func TestSealsNameUnconfirmedNodes(t *testing.T) {
 	s.Run("", "namespace", "create", "team")
 	s.Run("", "namespace", "shares", "team", "--out", filepath.Join(s.Dir, "team"))
 	s.partition()
-	s.prints("namespace seal team --yes", namesEdge...)
+	s.failsWith("namespace seal team --yes", namesEdge...)
 
 	s.network.Cut(s.main, s.office)
 	_, err := s.TryIn(s.office, "", "operator", "seal", "--yes", "--timeout", "3s")
@@ -115,12 +125,12 @@ func TestSealsNameUnconfirmedNodes(t *testing.T) {
 		t.Errorf("without a leader: %v", err)
 	}
 
-	s.prints("operator seal --yes", append(namesEdge, "possibly not every node")...)
-	s.checkJSON("operator seal --yes")
+	s.failsWith("operator seal --yes", append(namesEdge, "possibly not every node")...)
+	s.checkConfirmation(s.failsWith("operator seal --yes -o json"))
 	s.network.Heal()
 	testwait.Eventually(t, func() error {
 		out, err := s.Try("", "operator", "seal", "--yes")
-		return matchAll(fmt.Sprint(out, err), "The cluster is already sealed", "confirmed by all 4 nodes")
+		return cmp.Or(err, matchAll(out, "The cluster is already sealed", "confirmed by all 4 nodes"))
 	})
 }
 
@@ -143,7 +153,7 @@ func TestOrdersAndDrillsNameUnconfirmedNodes(t *testing.T) {
 	s.partition()
 	s.prints(order+"DURING", namesEdge...)
 	s.prints("breakglass status DURING --wait", append(namesEdge, "State +done")...)
-	s.checkJSON("breakglass status DURING")
+	s.checkConfirmation(s.prints("breakglass status DURING -o json"))
 	s.prints("breakglass timeline DURING", "done .*not confirmed by n3, n4")
 	s.prints("breakglass list", "DURING .*not confirmed by n3, n4", "BEFORE .*in force +disable")
 

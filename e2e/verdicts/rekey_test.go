@@ -54,7 +54,7 @@ var interruptions = []struct {
 		leader.Start()
 		r.AwaitReady()
 	}},
-	{"sealed", func(r *rekeyRun) { r.Run("", "operator", "seal", "--yes") }},
+	{"sealed", func(r *rekeyRun) { r.Seal() }},
 }
 
 // shortCases begin with a canceled rekey, so that the next one meets discarded shares of its own
@@ -190,7 +190,7 @@ func (r *rekeyRun) checkPoint(sealed bool) {
 // Sealing discards new shares, so the verification comes first.
 func (r *rekeyRun) discoverTruth(sets map[string][]string, truth map[string]claim) {
 	activated := strings.Contains(r.say(strings.Join(r.fresh, "\n"), "operator rekey verify"), "are now active")
-	r.Run("", "operator", "seal", "--yes")
+	r.Seal()
 	unsealing := r.unsealingSet(sets)
 	switch {
 	case !activated:

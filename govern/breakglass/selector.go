@@ -229,7 +229,7 @@ func (r *resolver) people() people.Directory {
 }
 
 func (r *resolver) entity(name string) error {
-	m, err := r.people().Choose(r.call, r.v.Begin(false), name, people.Entities, people.Qualified(name), people.Logins(r.v))
+	m, err := r.people().ChooseEntity(r.v.Begin(false), r.call.Now, name)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package checklist
 import (
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -49,18 +48,14 @@ func (c *check) suggest(out *conclavev1.Checklist, v *state.View, namespace stri
 	}
 	if c.root.RevisionOf(mount.ProfilePath) != 0 {
 		for _, e := range table.Record.Entries {
-			c.suggestProfile(e, add)
+			suggestProfile(e, add)
 		}
 	}
 	return nil
 }
 
-func (c *check) suggestProfile(e *peerv1.MountTable_Entry, add func(detail, command string)) {
+func suggestProfile(e *peerv1.MountTable_Entry, add func(detail, command string)) {
 	at := e.Mount.Path
-	if len(e.Mount.RequiredMetadata) == 0 && c.Effective.Mounts.CanRequireLabels(e.Mount) {
-		add(at+"/ requires no labels; keep that while Vault clients create items in it",
-			"conclave mount labels "+advice.Quote(at)+" --require "+strings.Join(mount.ProfileLabels, ","))
-	}
 	if e = proto.CloneOf(e); mount.SetProfileTTL(e) {
 		add(at+"/ has no default TTL, so credentials last as long as its maximum allows",
 			"conclave write "+advice.Quote("sys/mounts/"+at+"/tune")+" default_lease_ttl="+span.String(time.Duration(mount.DefaultTTL(e))*time.Second))

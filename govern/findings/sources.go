@@ -75,15 +75,15 @@ func (s *Store) resolveOwner(call *engine.Call, owner string) (string, error) {
 // user with that name must not see.
 func (s *Store) owningPerson(call *engine.Call, owner string, noGroup bool) (string, error) {
 	tx, directory := state.Whole(call.Tx), people.Directory{Mounts: s.Mounts, Identities: s.Identities}
-	m, err := directory.Choose(call, tx, owner, people.Entities, people.Qualified(owner))
-	if err != nil {
-		return "", err
-	}
-	if m != nil {
+	all, err := directory.Find(tx, call.Now, owner)
+	if slices.ContainsFunc(all, func(m *people.Match) bool { return m.IsQualifiedBy(owner) }) {
+		m, err := directory.Choose(tx, call.Now, owner)
+		if err != nil {
+			return "", err
+		}
 		return m.Reserve(tx, call.Now)
 	}
-	all, err := directory.Find(tx, call.Now, owner)
-	if noGroup && slices.ContainsFunc(all, people.Logins(tx.View)) {
+	if noGroup && slices.ContainsFunc(all, func(m *people.Match) bool { return m.HasPersonalLogin(tx.View) }) {
 		call.Warn("The owner is only a label. To make a person the owner, specify %s", directory.List(tx, call.Now, all))
 	}
 	return "", err

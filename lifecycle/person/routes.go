@@ -8,7 +8,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/domain"
-	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -28,7 +27,7 @@ func (s Store) Domain() domain.Domain {
 
 func (s Store) read(ctx context.Context, call *engine.Call, in *conclavev1.PersonRequest) (*conclavev1.Person, error) {
 	tx := state.Whole(call.Tx)
-	m, err := s.People.Choose(call, tx, in.Person, people.Logins(tx.View), people.Entities)
+	m, err := s.People.ChooseEntity(tx, call.Now, in.Person)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,5 @@
-// Package profile applies the production profile: the safe settings that are otherwise opt-in.
+// Package profile applies the production profile: short default TTLs, and reports of overdue
+// secrets.
 //
 // The profile writes ordinary settings, which operators can read and change in the usual places.
 // Only the defaults of new mounts, apps and namespaces depend on the profile afterward
@@ -10,7 +11,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/operate/replication"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
@@ -46,24 +45,18 @@ func rotationPolicies() []*conclavev1.RotationPolicy {
 }
 
 // Store applies the profile. Make it with New.
-type Store struct {
-	host        domain.Host
-	mounts      *mount.Router
-	replication *replication.Store
-}
+type Store struct{ host domain.Host }
 
 // New returns a store.
-func New(host domain.Host, mounts *mount.Router, r *replication.Store) *Store {
-	return &Store{host, mounts, r}
-}
+func New(host domain.Host) *Store { return &Store{host} }
 
 // Domain returns the routes, records and job of the profile.
 func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, mount.ProfilePath),
 		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
-			engine.Handle(engine.Read, "profile", "compare the cluster with the production profile", s.read),
-			engine.Handle(engine.Write, "profile", "adopt the production profile", s.write),
+			engine.Handle(engine.Read, "profile", "compare the cluster with the production profile", read),
+			engine.Handle(engine.Write, "profile", "adopt the production profile", write),
 		)...),
 		JobsWhileHeld: []cluster.Job{{Name: "profile", Run: s.coverNamespaces}},
 	}
@@ -77,28 +70,27 @@ func Check(name string) error {
 	return nil
 }
 
-func (s *Store) read(_ context.Context, call *engine.Call, _ *conclavev1.ReadProfileRequest) (*conclavev1.ProfileStatus, error) {
+func read(_ context.Context, call *engine.Call, _ *conclavev1.ReadProfileRequest) (*conclavev1.ProfileStatus, error) {
 	v := state.Whole(call.Tx).View
-	out, err := s.Adopt(v.Begin(true), call.Now) // never committed
+	out, err := Adopt(v.Begin(true)) // never committed
 	if err == nil && v.RevisionOf(mount.ProfilePath) == 0 {
 		out.Name = ""
 	}
 	return out, err
 }
 
-func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.AdoptProfileRequest) (*conclavev1.ProfileStatus, error) {
+func write(ctx context.Context, call *engine.Call, in *conclavev1.AdoptProfileRequest) (*conclavev1.ProfileStatus, error) {
 	if err := Check(in.Name); err != nil {
 		return nil, err
 	}
 	if in.DryRun {
-		return s.read(ctx, call, nil)
+		return read(ctx, call, nil)
 	}
-	return s.Adopt(state.Whole(call.Tx), call.Now)
+	return Adopt(state.Whole(call.Tx))
 }
 
 // application applies the profile to one namespace.
 type application struct {
-	*Store
 	tx   *state.Tx
 	path string
 	out  *conclavev1.ProfileStatus
@@ -114,19 +106,11 @@ func (a *application) keep(target, format string, args ...any) {
 
 // Adopt buffers the profile in a transaction of the root namespace. The leader continues with the
 // namespaces that are sealed or do not fit into the transaction.
-func (s *Store) Adopt(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, error) {
-	root := &application{Store: s, tx: tx, out: &conclavev1.ProfileStatus{Name: Production}}
+func Adopt(tx *state.Tx) (*conclavev1.ProfileStatus, error) {
+	root := &application{tx: tx, out: &conclavev1.ProfileStatus{Name: Production}}
 	if tx.View.RevisionOf(mount.ProfilePath) == 0 {
-		root.change("new mounts", "require class, owner and environment")
 		root.change("new auth methods and database mounts", "get the default TTLs of 1h and 15m")
 		root.change("new apps", "get turns, so that a change stops at the first program that fails")
-	}
-	required, err := s.replication.RequireConsent(tx, now)
-	if err != nil {
-		return nil, err
-	}
-	if required {
-		root.change("sys/dr/config", "pairing a follower needs the key holders; only they can undo this")
 	}
 	if err := root.apply(); err != nil {
 		return nil, err
@@ -135,10 +119,11 @@ func (s *Store) Adopt(tx *state.Tx, now time.Time) (*conclavev1.ProfileStatus, e
 		if v.Namespace() == "" {
 			continue
 		}
-		a := &application{Store: s, tx: tx.In(v), out: root.out}
+		a := &application{tx: tx.In(v), out: root.out}
 		if tx.Touched() > state.MaxChanged/2 {
 			a.tx = v.Begin(true) // only reported here
 		}
+		var err error
 		if a.path, err = v.Path(); err == nil {
 			err = a.apply()
 		}
@@ -172,7 +157,6 @@ func (a *application) apply() error {
 	return a.applyToMounts()
 }
 
-// applyToMounts requires no labels in existing mounts: programs that write to them would fail.
 func (a *application) applyToMounts() error {
 	table, err := state.Read(a.tx, mount.TablePath, new(peerv1.MountTable))
 	if err != nil {
@@ -186,10 +170,6 @@ func (a *application) applyToMounts() error {
 			a.change(target, "default TTL of %s instead of 32d, for roles that set none", duration(mount.DefaultTTL(e)))
 		} else if ttl := mount.ProfileTTL(e); ttl != 0 && mount.DefaultTTL(e) > ttl {
 			a.keep(target, "has its own default TTL of %s", duration(mount.DefaultTTL(e)))
-		}
-		missing := slices.DeleteFunc(slices.Clone(mount.ProfileLabels), func(name string) bool { return slices.Contains(e.Mount.RequiredMetadata, name) })
-		if len(missing) > 0 && a.mounts.CanRequireLabels(e.Mount) {
-			a.keep(target, "does not require %s; set required at sys/labels/%s", strings.Join(missing, ", "), e.Mount.Path)
 		}
 	}
 	if !changed {
@@ -213,7 +193,7 @@ func (s *Store) coverNamespaces(ctx context.Context, _ uint64) error {
 				if v.RevisionOf(mount.ProfilePath) != 0 || tx.Touched() > state.Piece {
 					continue
 				}
-				if err := (&application{Store: s, tx: tx.In(v), out: new(conclavev1.ProfileStatus)}).apply(); err != nil {
+				if err := (&application{tx: tx.In(v), out: new(conclavev1.ProfileStatus)}).apply(); err != nil {
 					return err
 				}
 				tx.In(v).Audit("jobs/profile")

@@ -158,8 +158,6 @@ const (
 	joining                    // it gets an entity if one auth method fits
 )
 
-// findPerson prefers login names to entity names, because an entity that is named like a login
-// need not be that person's.
 func (r *request) findPerson(text string, why purpose) (*member, error) {
 	possible, qualified, err := r.candidates(text)
 	if err != nil {
@@ -168,15 +166,15 @@ func (r *request) findPerson(text string, why purpose) (*member, error) {
 	if why == joining && len(possible) == 1 && !people.UseMethod(r.tx.View, possible[0].Mount) {
 		return nil, invalid("people do not log in with auth/%s; to give a service access, see 'conclave app create --help'", possible[0].Path)
 	}
-	byLogin := func(m *people.Match) bool {
-		return (m.ID != "" || why != leaving) && slices.ContainsFunc(m.Logins, func(l people.Login) bool { return slices.ContainsFunc(possible, l.Equal) })
+	fits := func(m *people.Match) bool {
+		hasLogin := slices.ContainsFunc(m.Logins, func(l people.Login) bool { return slices.ContainsFunc(possible, l.Equal) })
+		return hasLogin && (m.ID != "" || why != leaving) || m.ByEntity && !qualified
 	}
-	byEntity := func(m *people.Match) bool { return m.ByEntity && !qualified }
-	m, err := r.People.Choose(r.call, r.tx, text, byLogin, byEntity)
+	m, err := r.People.Choose(r.tx, r.call.Now, text)
 	if err != nil {
 		return nil, err
 	}
-	if m != nil {
+	if m != nil && fits(m) {
 		id, err := m.Reserve(r.tx, r.call.Now)
 		if err != nil {
 			return nil, err

@@ -61,9 +61,7 @@ func (s *Store) offboard(ctx context.Context, call *engine.Call, in *conclavev1.
 	for _, name := range r.namesOf(m) {
 		r.repeatAs(engine.Write, people.OffboardPath, "person", name)
 	}
-	all, err := r.People.Find(r.tx, call.Now, in.Person)
-	p.Namesakes = r.People.Namesakes(r.tx, call.Now, p.others(all))
-	return p.MemberReport, cmp.Or(err, p.audit(), r.journal(&journal.Entry{Object: m.name, Detail: "offboarded"}))
+	return p.MemberReport, cmp.Or(p.audit(), r.journal(&journal.Entry{Object: m.name, Detail: "offboarded"}))
 }
 
 func (p *report) revokeTokens() error {
@@ -107,18 +105,15 @@ func (p *report) noteNamesakes(name string) error {
 	all, err := p.People.Find(p.tx, p.call.Now, name)
 	possible, _, _ := p.candidates(name) // an invalid name has none
 	for _, l := range possible {
-		if l.Engine.Auth.DirectoryNames && name != "entity_"+p.member.id && !slices.ContainsFunc(all, people.Qualified(l.String())) {
+		isKnown := slices.ContainsFunc(all, func(m *people.Match) bool { return m.HasLogin(l.String()) })
+		if l.Engine.Auth.DirectoryNames && name != "entity_"+p.member.id && !isKnown {
 			p.remain("login", advice, l)
 		}
 	}
-	for _, m := range p.others(all) {
-		if !m.IsBareCertificate() { // noteCredentials lists those
+	for _, m := range all {
+		if m.ID != p.member.id && m.Enabled() && !m.IsBareCertificate() { // noteCredentials lists bare certificates
 			p.remain("login", advice, p.People.Display(p.tx, p.call.Now, m))
 		}
 	}
 	return err
-}
-
-func (p *report) others(all []*people.Match) []*people.Match {
-	return slices.DeleteFunc(all, func(m *people.Match) bool { return m.ID == p.member.id || !m.Enabled() })
 }

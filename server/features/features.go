@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/govern"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/lifecycle"
+	"github.com/conclave-secrets/conclave/lifecycle/profile"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
 )
@@ -29,7 +30,7 @@ func (c Config) Build(s *core.Services) core.Features {
 	return core.Features{
 		Domains:      slices.Concat(l.Domains, g.Domains),
 		Callers:      g.Machines,
-		AdoptProfile: l.Profile.Adopt,
+		AdoptProfile: profile.Adopt,
 		Rotators:     rotation.Webhooks,
 	}
 }

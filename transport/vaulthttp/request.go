@@ -37,11 +37,11 @@ func (x *exchange) request(ctx context.Context) (*core.Request, error) {
 	if err := x.headers(r); err != nil {
 		return nil, err
 	}
-	if r.Approval, err = approval.ParseOptions(approval.Wrap, x.r.Header.Get("X-Conclave-Approval-Reason")); err != nil {
-		return nil, err
-	}
 	r.Ops = []core.Op{{Verb: verb, Path: path}}
 	x.endpoint = x.Core.Route(ctx, r)
+	if r.Approval, err = approval.ParseOptions(x.approvalMode(x.endpoint.Route), x.r.Header.Get("X-Conclave-Approval-Reason")); err != nil {
+		return nil, err
+	}
 	return r, x.readInput(r)
 }
 

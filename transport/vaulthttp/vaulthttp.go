@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -71,6 +72,8 @@ type Server struct {
 	transit   transit
 	// ending asks clients to use another connection for their next request.
 	ending atomic.Bool
+	// approvalModes caches approvalMode by route, because deriving a schema is slow.
+	approvalModes sync.Map
 }
 
 // Run serves until ctx ends. Requests in progress get a moment to finish.

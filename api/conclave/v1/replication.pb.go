@@ -85,7 +85,7 @@ type PairingTokenResponse struct {
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The expiration time of the token.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
-	// The ID of the consent ceremony, if key holders must approve the token.
+	// The ID of the ceremony in which the key holders approve the token.
 	ConsentNonce  string `protobuf:"bytes,3,opt,name=consent_nonce,json=consentNonce,proto3" json:"consent_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -254,11 +254,9 @@ func (x *UnpairRequest) GetForce() bool {
 type ReplicationSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum bytes per second that this cluster pulls as a follower. 0 is unlimited.
-	MaxRate *uint64 `protobuf:"varint,1,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
-	// Requires the consent of key holders to pair a follower. Only key holders can disable it.
-	RequireConsent *bool `protobuf:"varint,2,opt,name=require_consent,json=requireConsent,proto3,oneof" json:"require_consent,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	MaxRate       *uint64 `protobuf:"varint,1,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicationSettings) Reset() {
@@ -298,13 +296,6 @@ func (x *ReplicationSettings) GetMaxRate() uint64 {
 	return 0
 }
 
-func (x *ReplicationSettings) GetRequireConsent() bool {
-	if x != nil && x.RequireConsent != nil {
-		return *x.RequireConsent
-	}
-	return false
-}
-
 type ReplicationStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The replication role of the cluster.
@@ -338,8 +329,6 @@ type ReplicationStatus struct {
 	// Whether the follower still has its former data because its first copy is incomplete. A forced promotion uses that
 	// data.
 	FormerDataKept bool `protobuf:"varint,15,opt,name=former_data_kept,json=formerDataKept,proto3" json:"former_data_kept,omitempty"`
-	// Whether pairing a follower requires the consent of key holders.
-	RequireConsent bool `protobuf:"varint,16,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
 	// The storage format of this cluster. 0 if it is not paired.
 	Format uint32 `protobuf:"varint,17,opt,name=format,proto3" json:"format,omitempty"`
 	// The storage format of the paired cluster. 0 if that cluster has not reported it recently.
@@ -485,13 +474,6 @@ func (x *ReplicationStatus) GetFormerDataKept() bool {
 	return false
 }
 
-func (x *ReplicationStatus) GetRequireConsent() bool {
-	if x != nil {
-		return x.RequireConsent
-	}
-	return false
-}
-
 func (x *ReplicationStatus) GetFormat() uint32 {
 	if x != nil {
 		return x.Format
@@ -527,9 +509,7 @@ type PairingConsentStatus struct {
 	// The number of key shares required.
 	Required uint32 `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
 	// Whether enough key shares have been submitted.
-	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
-	// "pair" activates a pairing token. "disable" turns off require_consent.
-	Purpose       string `protobuf:"bytes,7,opt,name=purpose,proto3" json:"purpose,omitempty"`
+	Complete      bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,13 +584,6 @@ func (x *PairingConsentStatus) GetComplete() bool {
 		return x.Complete
 	}
 	return false
-}
-
-func (x *PairingConsentStatus) GetPurpose() string {
-	if x != nil {
-		return x.Purpose
-	}
-	return ""
 }
 
 type StartPromotionRequest struct {
@@ -983,12 +956,10 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\taddresses\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\x12\x18\n" +
 	"\adiscard\x18\x03 \x01(\bR\adiscard\"%\n" +
 	"\rUnpairRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"\x84\x01\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"Y\n" +
 	"\x13ReplicationSettings\x12\x1e\n" +
-	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01\x12,\n" +
-	"\x0frequire_consent\x18\x02 \x01(\bH\x01R\x0erequireConsent\x88\x01\x01B\v\n" +
-	"\t_max_rateB\x12\n" +
-	"\x10_require_consent\"\xa4\x06\n" +
+	"\bmax_rate\x18\x01 \x01(\x04H\x00R\amaxRate\x88\x01\x01B\v\n" +
+	"\t_max_rateJ\x04\b\x02\x10\x03R\x0frequire_consent\"\x92\x06\n" +
 	"\x11ReplicationStatus\x12B\n" +
 	"\x04role\x18\x01 \x01(\tB.\xa8\xb2\x19\x01²\x19&none primary switching follower fencedR\x04role\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
@@ -1006,22 +977,20 @@ const file_conclave_v1_replication_proto_rawDesc = "" +
 	"\x17former_primary_unfenced\x18\f \x01(\bR\x15formerPrimaryUnfenced\x12\x19\n" +
 	"\bmax_rate\x18\r \x01(\x04R\amaxRate\x12%\n" +
 	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytes\x12(\n" +
-	"\x10former_data_kept\x18\x0f \x01(\bR\x0eformerDataKept\x12'\n" +
-	"\x0frequire_consent\x18\x10 \x01(\bR\x0erequireConsent\x12\x16\n" +
+	"\x10former_data_kept\x18\x0f \x01(\bR\x0eformerDataKept\x12\x16\n" +
 	"\x06format\x18\x11 \x01(\rR\x06format\x12%\n" +
 	"\x0epartner_format\x18\x12 \x01(\rR\rpartnerFormat\x12%\n" +
 	"\vformat_wait\x18\x13 \x01(\tB\x04\xa8\xb2\x19\x01R\n" +
 	"formatWaitB\x0e\n" +
 	"\f_lag_secondsB\x11\n" +
-	"\x0f_entries_behind\"\xe0\x01\n" +
+	"\x0f_entries_behindJ\x04\b\x10\x10\x11R\x0frequire_consent\"\xcf\x01\n" +
 	"\x14PairingConsentStatus\x12\x1a\n" +
 	"\x05nonce\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05nonce\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x1e\n" +
 	"\astarter\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\astarter\x12\x1a\n" +
 	"\bprogress\x18\x04 \x01(\rR\bprogress\x12\x1a\n" +
 	"\brequired\x18\x05 \x01(\rR\brequired\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x1e\n" +
-	"\apurpose\x18\a \x01(\tB\x04\xa8\xb2\x19\x01R\apurpose\"A\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcompleteJ\x04\b\a\x10\bR\apurpose\"A\n" +
 	"\x15StartPromotionRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\x12\x12\n" +
 	"\x04hold\x18\x02 \x01(\bR\x04hold\"\xa5\x02\n" +

@@ -1290,8 +1290,6 @@ type MemberReport struct {
 	Remains []*RemainingAccess `protobuf:"bytes,7,rep,name=remains,proto3" json:"remains,omitempty"`
 	// What the report cannot show.
 	NotCovered []string `protobuf:"bytes,8,rep,name=not_covered,json=notCovered,proto3" json:"not_covered,omitempty"`
-	// The other people who have the requested name, and whom offboarding did not disable.
-	Namesakes []*Namesake `protobuf:"bytes,9,rep,name=namesakes,proto3" json:"namesakes,omitempty"`
 	// The number of leases of the team's roles whose revocation has started.
 	RevokedLeases uint32 `protobuf:"varint,30,opt,name=revoked_leases,json=revokedLeases,proto3" json:"revoked_leases,omitempty"`
 	// The secrets outside a service that a role for it can read, because its variables refer to them.
@@ -1382,13 +1380,6 @@ func (x *MemberReport) GetRemains() []*RemainingAccess {
 func (x *MemberReport) GetNotCovered() []string {
 	if x != nil {
 		return x.NotCovered
-	}
-	return nil
-}
-
-func (x *MemberReport) GetNamesakes() []*Namesake {
-	if x != nil {
-		return x.Namesakes
 	}
 	return nil
 }
@@ -1857,7 +1848,7 @@ const file_conclave_v1_team_proto_rawDesc = "" +
 	"\aservice\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\"L\n" +
 	"\x0fOffboardRequest\x12 \n" +
 	"\x06person\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06person\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xe6\x03\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xc2\x03\n" +
 	"\fMemberReport\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12!\n" +
 	"\tentity_id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\x12-\n" +
@@ -1867,11 +1858,11 @@ const file_conclave_v1_team_proto_rawDesc = "" +
 	"\x04read\x18\x06 \x03(\v2\x18.conclave.v1.KnownSecretR\x04read\x126\n" +
 	"\aremains\x18\a \x03(\v2\x1c.conclave.v1.RemainingAccessR\aremains\x12%\n" +
 	"\vnot_covered\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"notCovered\x123\n" +
-	"\tnamesakes\x18\t \x03(\v2\x15.conclave.v1.NamesakeR\tnamesakes\x12%\n" +
+	"notCovered\x12%\n" +
 	"\x0erevoked_leases\x18\x1e \x01(\rR\rrevokedLeases\x12\x1e\n" +
 	"\atargets\x18\n" +
-	" \x03(\tB\x04\xa8\xb2\x19\x01R\atargets\"0\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\atargetsJ\x04\b\t\x10\n" +
+	"R\tnamesakes\"0\n" +
 	"\x10NamesakesRequest\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\"@\n" +
 	"\tNamesakes\x123\n" +
@@ -1944,14 +1935,13 @@ var file_conclave_v1_team_proto_depIdxs = []int32{
 	4,  // 7: conclave.v1.MemberReport.roles:type_name -> conclave.v1.TeamMember
 	20, // 8: conclave.v1.MemberReport.read:type_name -> conclave.v1.KnownSecret
 	21, // 9: conclave.v1.MemberReport.remains:type_name -> conclave.v1.RemainingAccess
-	19, // 10: conclave.v1.MemberReport.namesakes:type_name -> conclave.v1.Namesake
-	19, // 11: conclave.v1.Namesakes.namesakes:type_name -> conclave.v1.Namesake
-	23, // 12: conclave.v1.KnownSecret.last_read:type_name -> google.protobuf.Timestamp
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	19, // 10: conclave.v1.Namesakes.namesakes:type_name -> conclave.v1.Namesake
+	23, // 11: conclave.v1.KnownSecret.last_read:type_name -> google.protobuf.Timestamp
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_team_proto_init() }

@@ -139,11 +139,11 @@ type PairRecord struct {
 	// Format 3. Keys of the primary that cannot open all present records. They are installed once the inbox is complete.
 	// The field key holds the key itself.
 	NextKeys *LinkKeys `protobuf:"bytes,30,opt,name=next_keys,json=nextKeys,proto3" json:"next_keys,omitempty"`
-	// Format 3. Pairing a follower needs the consent of the key holders.
+	// Format 3. The pairing token was put to the key holders. Version 0.7.0 has issued tokens without asking them, and
+	// asks only while this is set.
 	RequireConsent bool `protobuf:"varint,31,opt,name=require_consent,json=requireConsent,proto3" json:"require_consent,omitempty"`
-	// The ids of the ceremonies that the pairing token waits for, and that turns require_consent off.
-	TokenConsent   string `protobuf:"bytes,32,opt,name=token_consent,json=tokenConsent,proto3" json:"token_consent,omitempty"`
-	DisableConsent string `protobuf:"bytes,33,opt,name=disable_consent,json=disableConsent,proto3" json:"disable_consent,omitempty"`
+	// The ID of the ceremony that the pairing token waits for.
+	TokenConsent string `protobuf:"bytes,32,opt,name=token_consent,json=tokenConsent,proto3" json:"token_consent,omitempty"`
 	// Who created the pairing token.
 	TokenCreator string `protobuf:"bytes,34,opt,name=token_creator,json=tokenCreator,proto3" json:"token_creator,omitempty"`
 	// The followers that were paired recently, oldest first. They stay after an unpairing.
@@ -415,13 +415,6 @@ func (x *PairRecord) GetRequireConsent() bool {
 func (x *PairRecord) GetTokenConsent() string {
 	if x != nil {
 		return x.TokenConsent
-	}
-	return ""
-}
-
-func (x *PairRecord) GetDisableConsent() string {
-	if x != nil {
-		return x.DisableConsent
 	}
 	return ""
 }
@@ -1511,8 +1504,7 @@ var File_peer_v1_replication_proto protoreflect.FileDescriptor
 
 const file_peer_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x19peer/v1/replication.proto\x12\apeer.v1\"\x8d\n" +
-	"\n" +
+	"\x19peer/v1/replication.proto\x12\apeer.v1\"\xfb\t\n" +
 	"\n" +
 	"PairRecord\x12%\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x11.peer.v1.PairRoleR\x04role\x12\x1a\n" +
@@ -1551,14 +1543,13 @@ const file_peer_v1_replication_proto_rawDesc = "" +
 	"\bretained\x18\x1d \x01(\bR\bretained\x12.\n" +
 	"\tnext_keys\x18\x1e \x01(\v2\x11.peer.v1.LinkKeysR\bnextKeys\x12'\n" +
 	"\x0frequire_consent\x18\x1f \x01(\bR\x0erequireConsent\x12#\n" +
-	"\rtoken_consent\x18  \x01(\tR\ftokenConsent\x12'\n" +
-	"\x0fdisable_consent\x18! \x01(\tR\x0edisableConsent\x12#\n" +
+	"\rtoken_consent\x18  \x01(\tR\ftokenConsent\x12#\n" +
 	"\rtoken_creator\x18\" \x01(\tR\ftokenCreator\x12,\n" +
 	"\bpairings\x18# \x03(\v2\x10.peer.v1.PairingR\bpairings\x124\n" +
 	"\x16partner_unbroken_since\x18$ \x01(\x04R\x14partnerUnbrokenSince\x12\x1d\n" +
 	"\n" +
 	"partner_ca\x18= \x01(\fR\tpartnerCa\x12\x1a\n" +
-	"\bdetached\x18> \x01(\bR\bdetached\"\\\n" +
+	"\bdetached\x18> \x01(\bR\bdetachedJ\x04\b!\x10\"R\x0fdisable_consent\"\\\n" +
 	"\aPairing\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\apartner\x18\x02 \x01(\tR\apartner\x12#\n" +

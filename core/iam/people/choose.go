@@ -21,42 +21,40 @@ import (
 // maxNamed bounds the namesakes in a response. Enrolled servers share a name.
 const maxNamed = 10
 
-// Preference selects the matches that a request prefers to their namesakes.
-type Preference func(*Match) bool
-
-// Entities prefers the name or ID of an entity.
-func Entities(m *Match) bool { return m.ByEntity }
-
-// Logins prefers the login names of people.
-func Logins(v *state.View) Preference {
-	return func(m *Match) bool {
-		return slices.ContainsFunc(m.Logins, func(l Login) bool { return UseMethod(v, l.Mount) })
+// Choose returns the only person who has a name, or nil. It rejects a name that several people
+// have.
+func (d Directory) Choose(tx *state.Tx, now time.Time, text string) (*Match, error) {
+	all, err := d.Find(tx, now, text)
+	if err != nil || len(all) == 0 {
+		return nil, err
 	}
+	if len(all) > 1 {
+		return nil, fault.New(fault.Invalid, "the name is ambiguous; specify one of: %s", d.List(tx, now, all))
+	}
+	return all[0], nil
 }
 
-// Qualified prefers the login that a text names as METHOD:NAME.
-func Qualified(text string) Preference {
-	return func(m *Match) bool {
-		return slices.ContainsFunc(m.Logins, func(l Login) bool { return l.String() == text })
+// ChooseEntity is Choose without certificates, and without the bare login names of programs.
+func (d Directory) ChooseEntity(tx *state.Tx, now time.Time, text string) (*Match, error) {
+	m, err := d.Choose(tx, now, text)
+	if m == nil || !m.IsQualifiedBy(text) && !m.HasPersonalLogin(tx.View) {
+		return nil, err
 	}
+	return m, nil
 }
 
-// Choose returns the match of the first preference that selects any, or nil. It rejects a tie, and
-// warns about other namesakes.
-func (d Directory) Choose(call *engine.Call, tx *state.Tx, text string, preferences ...Preference) (*Match, error) {
-	all, err := d.Find(tx, call.Now, text)
-	for _, prefers := range preferences {
-		switch best := slices.DeleteFunc(slices.Clone(all), func(m *Match) bool { return !prefers(m) }); {
-		case len(best) > 1:
-			return nil, fault.New(fault.Invalid, "the name is ambiguous; specify one of: %s", d.List(tx, call.Now, all))
-		case len(best) == 1:
-			if others := slices.DeleteFunc(all, func(m *Match) bool { return m == best[0] || !m.Enabled() }); len(others) > 0 {
-				call.Warn("The name is ambiguous. This request applies to %s, and not to %s", d.Display(tx, call.Now, best[0]), d.List(tx, call.Now, others))
-			}
-			return best[0], nil
-		}
-	}
-	return nil, err
+// HasLogin reports whether a text names a login of the match as METHOD:NAME.
+func (m *Match) HasLogin(text string) bool {
+	return slices.ContainsFunc(m.Logins, func(l Login) bool { return l.String() == text })
+}
+
+// IsQualifiedBy reports whether the text that found the match names its entity, or a login with its
+// method.
+func (m *Match) IsQualifiedBy(text string) bool { return m.ByEntity || m.HasLogin(text) }
+
+// HasPersonalLogin reports whether the match has the name at an auth method for people.
+func (m *Match) HasPersonalLogin(v *state.View) bool {
+	return slices.ContainsFunc(m.Logins, func(l Login) bool { return UseMethod(v, l.Mount) })
 }
 
 // Reserve returns the ID to store. It creates the entity of a user who has never logged in.
@@ -67,18 +65,18 @@ func (m *Match) Reserve(tx *state.Tx, now time.Time) (string, error) {
 	return identity.Reserve(tx, now, m.Logins[0].Mount, m.Logins[0].Name)
 }
 
-// Namesakes describes the first few matches.
-func (d Directory) Namesakes(tx *state.Tx, now time.Time, all []*Match) (out []*conclavev1.Namesake) {
+// namesakes describes the first few matches.
+func (d Directory) namesakes(tx *state.Tx, now time.Time, all []*Match) (out []*conclavev1.Namesake) {
 	for _, m := range all[:min(len(all), maxNamed)] {
 		out = append(out, d.describe(tx, now, m))
 	}
 	return out
 }
 
-// List is Namesakes for a message.
+// List is namesakes for a message.
 func (d Directory) List(tx *state.Tx, now time.Time, all []*Match) string {
 	var names []string
-	for _, n := range d.Namesakes(tx, now, all) {
+	for _, n := range d.namesakes(tx, now, all) {
 		names = append(names, n.Name+" ("+n.Description+")")
 	}
 	if more := len(all) - len(names); more > 0 {
@@ -110,7 +108,7 @@ func (d Directory) readNamesakes(ctx context.Context, call *engine.Call, in *con
 	if len(all) < 2 {
 		all = nil
 	}
-	return &conclavev1.Namesakes{Namesakes: d.Namesakes(tx, call.Now, all)}, err
+	return &conclavev1.Namesakes{Namesakes: d.namesakes(tx, call.Now, all)}, err
 }
 
 // maySeeNamesakes includes the callers to whom a share or an offboarding would name them.

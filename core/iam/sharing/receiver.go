@@ -22,7 +22,7 @@ func ReceiverIDs(v *state.View, c *access.Caller) []string {
 
 // receiver resolves a name once, when the secret is shared, so its next holder gains nothing.
 func (s *Store) receiver(call *engine.Call, tx *state.Tx, name string) (string, error) {
-	m, err := s.people.Choose(call, tx, name, func(*people.Match) bool { return true })
+	m, err := s.people.Choose(tx, call.Now, name)
 	if err != nil {
 		return "", err
 	}

@@ -47,7 +47,7 @@ func Resolve(call *engine.Call, directory people.Directory, names []string) (all
 
 func resolvePerson(call *engine.Call, directory people.Directory, a *conclavev1.Approver) error {
 	tx := state.Whole(call.Tx)
-	m, err := directory.Choose(call, tx, a.Name, people.Entities, people.Qualified(a.Name), people.Logins(tx.View))
+	m, err := directory.ChooseEntity(tx, call.Now, a.Name)
 	if err != nil {
 		return err
 	}

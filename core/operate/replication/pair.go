@@ -133,6 +133,8 @@ func (s *Store) accept(ctx context.Context, key ed25519.PublicKey, in *peerv1.Li
 		switch {
 		case !invites(r, s.host.Node().Now()) || subtle.ConstantTimeCompare(sum[:], r.TokenSum) != 1:
 			return fault.New(fault.Denied, "the pairing token is used, expired or replaced; create a new one on the primary")
+		case !r.RequireConsent:
+			return fault.New(fault.Denied, "the pairing token was created without the consent of the key holders; create a new one on the primary")
 		case r.TokenConsent != "":
 			return fault.New(fault.Denied, "the key holders of the primary have not consented to this pairing token; they must run 'conclave operator share submit consent'")
 		case in.Standing.GetCluster() == "" || in.Standing.Cluster == state.Cluster(tx.View.State()):
@@ -292,17 +294,10 @@ func forgetPartner(tx *state.Tx, r *peerv1.PairRecord) {
 func (s *Store) configure(_ context.Context, call *engine.Call, in *conclavev1.ReplicationSettings) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
 	r, err := load(tx)
-	if err != nil || in.MaxRate == nil && in.RequireConsent == nil {
+	if err != nil || in.MaxRate == nil {
 		return new(conclavev1.Nothing), err
 	}
-	if in.RequireConsent != nil {
-		if err := s.requireConsent(call, r, *in.RequireConsent); err != nil {
-			return nil, err
-		}
-	}
-	if in.MaxRate != nil {
-		r.MaxRate = *in.MaxRate
-	}
+	r.MaxRate = *in.MaxRate
 	if r.MaxRate != 0 && r.MaxRate < leastRate {
 		return nil, fault.New(fault.Invalid, "max_rate must be at least %d bytes per second, or 0 for no limit", leastRate)
 	}

@@ -85,7 +85,7 @@ var recordKinds = engine.DeclareLocal(recordPath)
 // Domain has the routes and the leader's job.
 func (s *Store) Domain() domain.Domain {
 	agree := engine.Handle(engine.Write, "dr/promote/update", "submit a key share for a promotion", s.agree)
-	consent := engine.Handle(engine.Write, "dr/consent/update", "submit a key share to consent to a pairing or to disable the consent requirement", s.giveConsent)
+	consent := engine.Handle(engine.Write, "dr/consent/update", "submit a key share to consent to a pairing", s.giveConsent)
 	agree.Anonymous, consent.Anonymous = true, true
 	return domain.Domain{
 		Metrics: s,
@@ -93,10 +93,9 @@ func (s *Store) Domain() domain.Domain {
 		Sys: engine.Administering(impact.Either, domain.ForOperators(
 			engine.Handle(engine.Read, "dr/status", "read the replication role and the follower's lag", s.status).ByLeader(),
 			engine.Handle(engine.Write, "dr/token", "create a pairing token for a follower cluster", s.createToken).Affecting(impact.Send).WithAccess(impact.Grants).
-				Disclosing("Pairs a follower cluster, which receives the replicated records and the keyring. Also requires key shares if the cluster requires consent for pairing."),
+				Disclosing("Pairs a follower cluster, which receives the replicated records and the keyring. Also requires key shares."),
 			engine.Handle(engine.Write, "dr/follow", "follow the primary that issued a pairing token", s.follow),
-			engine.Handle(engine.Write, "dr/config", "limit the replication rate, or require consent for pairing", s.configure),
-			engine.Handle(engine.Write, "dr/consent/attempt", "ask the key holders to allow pairing without their consent", s.askToDisable),
+			engine.Handle(engine.Write, "dr/config", "limit the replication rate", s.configure),
 			engine.Handle(engine.Read, "dr/consent/attempt", "read the progress of a consent request", s.consentStatus).ByLeader(),
 			engine.Handle(engine.Delete, "dr/consent/attempt", "cancel a request for consent, and its pairing token", s.cancelConsent),
 			consent,

@@ -44,7 +44,7 @@ func (s *Store) describe(v *state.View, r *peerv1.PairRecord, now time.Time) *co
 	out := &conclavev1.ReplicationStatus{
 		Role: roleNames[r.Role], Epoch: v.Revision().Epoch, Partner: r.Partner, PartnerAddresses: r.PartnerApi,
 		Copying: r.Cursor.GetCopying(), FormerPrimaryUnfenced: r.Untold, MaxRate: r.MaxRate,
-		FormerDataKept: r.Retained, RequireConsent: r.RequireConsent,
+		FormerDataKept: r.Retained,
 	}
 	asOf := r.CurrentAsOf
 	if link := s.update(nil); r.Partner != "" && s.host.Node().IsLeader() {

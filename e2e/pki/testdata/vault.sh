@@ -2,7 +2,7 @@
 # A root in one mount and an intermediate in another, as in Vault's tutorials.
 vault secrets enable -max-lease-ttl=87600h pki
 vault secrets enable -path=int -max-lease-ttl=43800h pki
-vault write sys/labels/int owner=shop environment=prod # for the production profile
+vault write sys/labels/int owner=shop environment=prod
 vault write -field=certificate pki/root/generate/internal common_name=example.com issuer_name=root-1 ttl=87600h >root.pem
 vault pki issue -issuer_name=issuing /pki/issuer/root-1 /int/ common_name='example.com Intermediate' key_type=ec ttl=43800h permitted_dns_domains=example.com
 vault pki verify-sign -format=json pki/issuer/root-1 int/issuer/issuing | tee verified

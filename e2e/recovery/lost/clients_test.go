@@ -166,7 +166,7 @@ func TestRestoredPrimaryLeavesANewerFollowerAlone(t *testing.T) {
 	t.Parallel()
 	c, save, lose := bySnapshot(t)
 	follower := harness.Start(t, harness.Options{Nodes: 1})
-	follower.Run(c.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
+	follower.Run(c.PairingToken(), "operator", "dr", "follow")
 	awaitCopy(t, follower)
 	save()
 	c.Run("v", "kv", "put", "secret/later", "k=-")

@@ -161,7 +161,7 @@ func byRecovery(t *testing.T) (*harness.Cluster, func(), func() (*harness.Cluste
 
 func byPromotion(t *testing.T) (*harness.Cluster, func(), func() (*harness.Cluster, []string)) {
 	c, next := harness.Start(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1})
-	next.Run(c.Run("", "operator", "dr", "token"), "operator", "dr", "follow")
+	next.Run(c.PairingToken(), "operator", "dr", "follow")
 	save := func() {
 		awaitCopy(t, next)
 		stop(t, next)

@@ -15,7 +15,13 @@ import (
 
 func (w *world) pair(primary, follower *cluster) {
 	token := new(conclavev1.PairingTokenResponse)
-	w.insist("create a pairing token", func() error { return primary.anyNode().call("write", "sys/dr/token", nil, token) })
+	w.insist("create a pairing token", func() error {
+		err := primary.anyNode().call("write", "sys/dr/token", nil, token)
+		if err == nil {
+			_, err = primary.submit("sys/dr/consent/update", token.ConsentNonce, primary.keys.possible[0])
+		}
+		return err
+	})
 	follower.write("sys/dr/follow", &conclavev1.FollowRequest{Token: token.Token})
 }
 

@@ -62,11 +62,7 @@ func (it *item) describeCustody() {
 	for _, s := range it.seals() {
 		all = append(all, fmt.Sprintf("The seal %s (%s %s) also protects the root key, and lets nodes unseal without key shares.", s.Name, s.Type, s.Key))
 	}
-	if pair := read[*conclavev1.ReplicationStatus](it, "", "sys/dr/status", nil); pair.GetRequireConsent() {
-		all = append(all, "Pairing a follower cluster, which receives the keyring, needs the consent of the key custodians.")
-	} else if pair != nil {
-		all = append(all, "An operator can pair a follower cluster, which receives the keyring, without the key custodians.")
-	}
+	all = append(all, "Pairing a follower cluster, which receives the keyring, needs the consent of the key custodians.")
 	it.section("Split knowledge and dual control", all...)
 }
 

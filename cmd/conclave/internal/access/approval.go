@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -205,7 +206,7 @@ if you cannot repeat the original command with the same input.`,
 			if string(output) == "{}" {
 				return cli.Show(c, output, cli.Linef("Ran the request %s.", args[0]))
 			}
-			return cli.ShowResponse(c, "the response", output, field)
+			return cmp.Or(cli.ShowResponse(c, "the response", output, field), cli.FailedItems(output))
 		}),
 	}
 	c.Flags().StringVar(&field, "field", "", "print only this `field`")

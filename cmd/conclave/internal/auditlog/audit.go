@@ -26,7 +26,7 @@ func auditVerify() *cobra.Command {
 		Use:   "verify DIR|FILE...",
 		Short: "Verify the integrity of audit logs",
 		Long: `Verify the integrity of audit logs. The command works offline. It exits with
-code 2 if verification fails.
+code 2 if verification fails, or if no checkpoint covers a log.
 
 Each node writes its log to the audit directory under its data directory. The
 hash chain detects edited, inserted and reordered records. With --key, the
@@ -50,7 +50,7 @@ its checkpoints name, unless you select nodes with --node.`,
 	c.Flags().StringArrayVar(&v.checkpoints, "checkpoint", nil, "checkpoint `file` that the log must match; repeat it to narrow down a change")
 	c.Flags().StringArrayVar(&v.nodes, "node", nil, "`ID` of a node that an export must contain; repeatable (default: all nodes)")
 	c.Flags().StringVar(&v.signer, "signer", "", "certificate `file` of the node that must have signed the checkpoints")
-	c.Flags().StringVar(&v.save, "out", "", "write a checkpoint to this `file` if verification succeeds")
+	c.Flags().StringVar(&v.save, "out", "", "write a checkpoint to this `file` if the hash chain is intact")
 	return c
 }
 
@@ -70,12 +70,12 @@ func (v *verification) run(c *cobra.Command, paths []string) error {
 		return err
 	}
 	var text cli.Sections
-	var failed error
+	var changed, unanchored error
 	for i := range reports {
 		r := &reports[i]
 		facts := verdict(r)
 		if r.Bad != nil {
-			failed = cli.ErrReported
+			changed = cli.ErrReported
 		} else if v.save != "" {
 			if len(reports) > 1 || r.Head.Size == 0 {
 				return cli.Usagef("--out requires the files of one node; for the whole cluster, run 'conclave audit checkpoint --out FILE'")
@@ -85,13 +85,17 @@ func (v *verification) run(c *cobra.Command, paths []string) error {
 			}
 			facts = append(facts, [2]string{"Checkpoint", v.save})
 		}
+		if r.Bad == nil && r.Proven == 0 {
+			unanchored = fmt.Errorf("no checkpoint covers the log of node %s, so it could be truncated or rewritten; "+
+				"pass --key with the output of 'conclave audit key', or a saved --checkpoint", cli.Printable(r.Node))
+		}
 		text = append(text, facts)
 	}
 	var data any = reports
 	if len(paths) == 1 && len(v.nodes) == 0 && !reports[0].Exported { // the shape depends on the input, not on what is found in it
 		data = reports[0]
 	}
-	return cmp.Or(cli.Show(c, data, text), failed)
+	return cmp.Or(cli.Show(c, data, text), changed, unanchored)
 }
 
 // keepCheckpoint replaces an older checkpoint once the new one is written.
@@ -186,7 +190,7 @@ func verdict(r *audit.Report) cli.Facts {
 	}
 	proven := fmt.Sprintf("the first %d records match a checkpoint", r.Proven)
 	if r.Proven == 0 {
-		proven = "no; without a checkpoint, truncation or a full rewrite is not detected"
+		proven = "no"
 	}
 	if r.Bad != nil && r.Proven == 0 {
 		proven = ""

@@ -37,7 +37,7 @@ func auditShip() *cobra.Command {
 		Long: `Send one node's log files to a receiver: the log of a removed node, or a range
 that a sink lacks. The command works without a cluster. Events have the same IDs
 as when the node sends them. The command exits with code 2 if records are
-missing or rejected.` + sinkTypesHelp,
+missing, damaged or rejected.` + sinkTypesHelp,
 		Example: `  conclave audit ship /mnt/n3/audit splunk https://hec.example.com:8088 --token-file hec.token
   conclave audit ship archive/n1 stdout --format ocsf --first 1000 --last 1999`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -69,7 +69,8 @@ missing or rejected.` + sinkTypesHelp,
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
-			shipper := sink.NewShipper(to, audit.FollowDir(args[0], audit.Position(first)))
+			log := audit.FollowDir(args[0], audit.Position(first))
+			shipper := sink.NewShipper(to, log)
 			shipper.StopAt(end)
 			if settings.Type != "stdout" {
 				cli.Spinner.Start("Sending " + args[0])
@@ -81,6 +82,8 @@ missing or rejected.` + sinkTypesHelp,
 			result := shipment{origin.Node, audit.Position(first), p.Safe, p.Delivered, p.Rejected, p.Missing}
 			if end != math.MaxUint64 {
 				result.Missing += uint64(end - p.Safe)
+			} else {
+				result.Missing += log.DamagedTail()
 			}
 			return showShipment(c, result, settings.Type == "stdout")
 		},
@@ -126,7 +129,7 @@ func showShipment(c *cobra.Command, s shipment, toStdout bool) error {
 		return fmt.Errorf("the log of node %s has no record %d", s.Node, s.First)
 	}
 	if s.Missing > 0 {
-		cli.Warn(c, fmt.Sprintf("the directory lacks %s of the range", cli.Plural(s.Missing, "record")))
+		cli.Warn(c, fmt.Sprintf("the directory lacks %s of the range, or their lines are damaged", cli.Plural(s.Missing, "record")))
 	}
 	if s.Rejected > 0 {
 		cli.Warn(c, "the receiver rejected "+cli.Plural(s.Rejected, "event"))

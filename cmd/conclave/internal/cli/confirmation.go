@@ -51,6 +51,15 @@ func ViewConfirmation(nodes *conclavev1.NodeConfirmation) *ConfirmationView {
 	return v
 }
 
+// RequireConfirmation makes a command exit with code 2 unless every node has confirmed its change.
+// The command's output has named the others.
+func RequireConfirmation(nodes *conclavev1.NodeConfirmation) error {
+	if !confirmation.IsComplete(nodes) {
+		return ErrReported
+	}
+	return nil
+}
+
 // ConfirmationText says which nodes have confirmed a change, and what to do about the others.
 func ConfirmationText(nodes *conclavev1.NodeConfirmation) fmt.Stringer {
 	facts := Facts{{"Nodes", confirmation.Summary(nodes)}}

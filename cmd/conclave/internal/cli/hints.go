@@ -53,6 +53,8 @@ var CommandHints = map[string]string{
 	"conclave lease revoke-force":            "conclave lease revoke --force PATH",
 	"conclave lease revoke-prefix":           "conclave lease revoke --prefix PATH",
 	"conclave operator dr consent cancel":    "conclave operator share cancel consent",
+	"conclave operator dr consent disable":   "conclave operator share submit consent",
+	"conclave operator dr consent enable":    "conclave operator dr token",
 	"conclave operator dr consent share":     "conclave operator share submit consent",
 	"conclave operator dr consent status":    "conclave operator share status consent",
 	"conclave operator dr promote cancel":    "conclave operator share cancel promote",

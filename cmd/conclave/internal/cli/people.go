@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -38,26 +37,19 @@ func choosePeople(c *cobra.Command) (err error) {
 	return err
 }
 
-// ChoosePerson asks who is meant if several people have a name, and replaces the name. It rejects
-// such a name in a script. With --yes, or if the lookup fails, the server chooses or rejects.
+// ChoosePerson asks who is meant if several people have a name, and replaces the name. In a
+// script, with --yes, or if the lookup fails, the name stays, and the server rejects it.
 func ChoosePerson(c *cobra.Command, name *string) error {
-	if HasYes(c) {
+	if !MayAsk(c) {
 		return nil
 	}
 	found, err := CallRoute(c, "read", "sys/namesakes", &conclavev1.NamesakesRequest{Name: *name}, new(conclavev1.Namesakes))
 	if err != nil || len(found.Namesakes) == 0 {
 		return nil
 	}
-	var people []string
-	for _, n := range found.Namesakes {
-		people = append(people, Printable(n.Name+" ("+n.Description+")"))
-	}
-	if !MayAsk(c) {
-		return fmt.Errorf("the name is ambiguous; specify one of: %s", strings.Join(people, ", "))
-	}
 	c.PrintErrf("Several people have the name %s:\n", Printable(*name))
-	for i, person := range people {
-		c.PrintErrf("  %d  %s\n", i+1, person)
+	for i, n := range found.Namesakes {
+		c.PrintErrf("  %d  %s\n", i+1, Printable(n.Name+" ("+n.Description+")"))
 	}
 	answer, _ := AskLine(c, fmt.Sprintf("Which one do you mean? [1-%d] ", len(found.Namesakes)))
 	n, _ := strconv.Atoi(answer)

@@ -41,7 +41,7 @@ If PATH is the name of an engine, such as pki, --type is required.
   conclave mount enable payments --require class,owner --description "Card payments"
   conclave mount enable transit --type transit`,
 		Args: cli.Positional("PATH"),
-		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			m.Path = cli.TrimSlash(args[0])
 			if m.Type == "kv-v2" {
 				m.Type = "kv"
@@ -57,8 +57,8 @@ If PATH is the name of an engine, such as pki, --type is required.
 			if err := cli.Call(c, "write", "sys/mounts/"+m.Path, in, nil); err != nil {
 				return err
 			}
-			return showEnabled(c, cluster, &m)
-		}),
+			return showEnabled(c, &m)
+		},
 	}
 	c.Flags().StringVar(&m.Type, "type", "kv", "secrets engine type: kv-v2 (or kv), kv-v1, "+strings.Join(types, ", "))
 	c.Flags().StringVar(&m.Description, "description", "", "human-readable description")
@@ -76,17 +76,12 @@ func requireFlag(c *cobra.Command, m *conclavev1.Mount) {
 	c.Flags().StringSliceVar(&m.RequiredMetadata, "require", nil, requireUsage)
 }
 
-func showEnabled(c *cobra.Command, cluster *client.Client, m *conclavev1.Mount) error {
+func showEnabled(c *cobra.Command, m *conclavev1.Mount) error {
 	unlabeled := slices.ContainsFunc(mounttypes.Engines, func(e mounttypes.Engine) bool { return e.Type == m.Type && !e.Labeled })
 	if unlabeled && len(m.RequiredMetadata) > 0 {
 		cli.Warn(c, "--require has no effect, because the secrets of a "+m.Type+" mount have no labels of their own")
 	}
 	view := mountView{m.Path, m.Type, m.Description, m.RequiredMetadata}
-	if m.Type == "kv" { // the production profile requires more labels
-		if labels, err := cluster.MountLabels(c.Context(), m.Path); err == nil {
-			m.RequiredMetadata = labels.Required
-		}
-	}
 	return cli.Show(c, view, cli.Linef("Enabled the %s secrets engine at %s/.%s", cli.Printable(engineName(m.Type)), cli.Printable(m.Path), firstWrite(m)))
 }
 

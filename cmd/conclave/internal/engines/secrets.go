@@ -82,15 +82,11 @@ TYPE is one of:
 			if s.version != "" {
 				input["options"] = map[string]string{"version": s.version}
 			}
-			cluster, err := cli.Connect(c)
-			if err != nil {
-				return err
-			}
 			if err := cli.Call(c, "write", "sys/mounts/"+m.Path, input, nil); err != nil {
 				return err
 			}
 			m.Description = s.description
-			return showEnabled(c, cluster, &m)
+			return showEnabled(c, &m)
 		},
 	}
 	s.register(c, "`version` of the kv engine: 1 or 2 (default 1)")

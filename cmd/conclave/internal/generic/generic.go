@@ -28,7 +28,8 @@ func Commands() []*cobra.Command {
 	write := generic("write", "PATH [VALUE]...", "Write data to an API path", `  conclave write auth/approle/role/billing token_policies=billing token_ttl=1h
   conclave write auth/jwt/config jwks_url=https://issuer.example/keys bound_issuer=https://issuer.example
   conclave write auth/userpass/users/alice password           # prompts for the password`)
-	write.Long += "\n\n" + cli.ValuesHelp + "\n\nWrite lists as a,b and maps as k=v,k=v. If a value contains a comma, repeat the key instead: metadata=a=1,2 metadata=b=3."
+	write.Long += "\n\n" + cli.ValuesHelp + "\n\nWrite lists as a,b and maps as k=v,k=v. If a value contains a comma, repeat the key instead: metadata=a=1,2 metadata=b=3." +
+		"\n\nIf an item of a batch fails, the command prints all results, and exits with code 2."
 	remove := generic("delete", "PATH", "Delete data at an API path", "  conclave delete auth/approle/role/billing --yes")
 	return []*cobra.Command{cli.WithStale(read), cli.WithStale(list), cli.WithIdempotencyKey(write), cli.WithIdempotencyKey(cli.WithYes(remove))}
 }
@@ -92,7 +93,10 @@ func generic(verb, use, short, example string) *cobra.Command {
 				done := map[string]string{"write": "Wrote data to %s.", "delete": "Deleted the data at %s."}[verb]
 				return cli.Show(c, cli.Object{}, cli.Linef(done, cli.Printable(path)))
 			}
-			return cli.ShowResponse(c, "the response from "+path, output, field)
+			if err := cli.ShowResponse(c, "the response from "+path, output, field); err != nil || verb != "write" {
+				return err
+			}
+			return cli.FailedItems(output)
 		},
 	}
 	if verb != "delete" {

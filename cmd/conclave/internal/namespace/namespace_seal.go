@@ -98,7 +98,8 @@ func namespaceSeal() *cobra.Command {
 Sealing removes the namespace's keys from the cluster. Its data is then
 unreadable, even to an operator who has every disk and the cluster's key shares.
 A partitioned node keeps the keys, and can serve stale reads. The command tells
-an operator of the cluster which nodes have not confirmed.
+an operator of the cluster which nodes have not confirmed, and then exits with
+code 2.
 
 Its leases, such as dynamic database credentials, are revoked first, and the
 command waits for that. With --force, they are revoked after the namespace is
@@ -134,7 +135,10 @@ unsealed.`,
 				Confirmation *cli.ConfirmationView `json:"confirmation,omitempty"`
 			}{n, cli.ViewConfirmation(nodes)}
 			text = append(text, cli.ConfirmationText(nodes))
-			return cli.Show(c, result, append(text, ending.remains()...))
+			if err := cli.Show(c, result, append(text, ending.remains()...)); err != nil || nodes == nil { // only operators learn of the nodes
+				return err
+			}
+			return cli.RequireConfirmation(nodes)
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "do not wait for lease revocation; list the accounts that remain until the namespace is unsealed")

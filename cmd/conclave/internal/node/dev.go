@@ -43,8 +43,8 @@ If the default ports are in use, the cluster picks free ports. A second dev
 cluster gets its own context and prints the context name.
 
 With --profile production, the cluster has the same rules as one from "conclave
-operator init --profile production". For example, new secrets need a class, an
-owner and an environment. A cluster in --data-dir keeps its profile.`,
+operator init --profile production". For example, login tokens last 1 hour by
+default. A cluster in --data-dir keeps its profile.`,
 		Example: `  conclave dev
   eval "$(conclave dev --env)"      # in a second terminal
   conclave dev --demo
@@ -60,10 +60,6 @@ owner and an environment. A cluster in --data-dir keeps its profile.`,
 			}
 			if example && dir != "" {
 				return cli.Usagef("--demo needs a new cluster, and cannot be combined with --data-dir")
-			}
-			if example && profile != "" {
-				return cli.Usagef("--demo includes secrets without labels, and cannot be combined with --profile; " +
-					"start the demo, then run `conclave operator profile adopt production`")
 			}
 			return dev(c, dir, profile, example)
 		},

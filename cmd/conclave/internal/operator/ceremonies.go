@@ -12,7 +12,10 @@ import (
 
 // ceremony is an operation that key holders approve.
 type ceremony struct {
-	// group is the path, below "operator", of the commands that start it.
+	// name is the argument of "operator share" that selects it.
+	name string
+	// group is the path, below "operator", of the commands that start it. It is empty if a single
+	// command does.
 	group                  string
 	submit, status, cancel step
 }
@@ -20,16 +23,13 @@ type ceremony struct {
 type step func(*cobra.Command) error
 
 var ceremonies = []ceremony{
-	{"rekey", rekeyShare, rekeyStatus, rekeyCancel},
-	{"generate-root", rootShare, rootStatus, rootCancel},
-	{"dr promote", promoteShare, promoteStatus, promoteCancel},
-	{"dr consent", consentShare, consentStatus, consentCancel},
-	{"seals", sealsShare, sealsStatus, sealsCancel},
-	{"join-rule", joinRuleShare, joinRuleStatus, joinRuleCancel},
+	{"rekey", "rekey", rekeyShare, rekeyStatus, rekeyCancel},
+	{"generate-root", "generate-root", rootShare, rootStatus, rootCancel},
+	{"promote", "dr promote", promoteShare, promoteStatus, promoteCancel},
+	{"consent", "", consentShare, consentStatus, consentCancel},
+	{"seals", "seals", sealsShare, sealsStatus, sealsCancel},
+	{"join-rule", "join-rule", joinRuleShare, joinRuleStatus, joinRuleCancel},
 }
-
-// name is the argument of "operator share" that selects the ceremony.
-func (x ceremony) name() string { return strings.TrimPrefix(x.group, "dr ") }
 
 const operationsHelp = `
 
@@ -37,12 +37,15 @@ OPERATION is one of:
   rekey          new key shares, after "operator rekey start"
   generate-root  a root token, after "operator generate-root start"
   promote        a failover, after "operator dr promote start"
-  consent        a pairing, after "operator dr token", or "operator dr consent disable"
+  consent        a pairing, after "operator dr token"
   seals          a new seal, after "operator seals add"
   join-rule      a join rule, after "operator join-rule set"`
 
 func shareCommand(operator *cobra.Command) *cobra.Command {
 	for _, x := range ceremonies {
+		if x.group == "" {
+			continue
+		}
 		group, _, err := operator.Find(strings.Fields(x.group))
 		cli.Must(err)
 		group.Long = group.Short + ".\n\nKey holders approve with \"conclave operator share submit " + group.Name() + `".
@@ -76,7 +79,7 @@ func stepCommand(name string, stepOf func(ceremony) step, short, details string)
 		Args: cli.Positional("OPERATION"), Example: "  conclave operator share " + name + " rekey",
 	}
 	for _, x := range ceremonies {
-		c.ValidArgs = append(c.ValidArgs, x.name())
+		c.ValidArgs = append(c.ValidArgs, x.name)
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if i := slices.Index(c.ValidArgs, args[0]); i >= 0 {

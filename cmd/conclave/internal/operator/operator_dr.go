@@ -17,7 +17,7 @@ import (
 
 func drCommand() *cobra.Command {
 	return cli.Group("dr", "Manage disaster recovery replication and failover",
-		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drResume(), drUnreplicated(), drUnpair(), drConsentCommand())
+		drToken(), drFollow(), drStatus(), drLimit(), drPromoteCommand(), drResume(), drUnreplicated(), drUnpair())
 }
 
 // drView is the role of a cluster in its pair.
@@ -37,7 +37,6 @@ type drView struct {
 	MaxRate   uint64     `json:"max_rate"`
 	Received  uint64     `json:"received_bytes"`
 	Kept      bool       `json:"former_data_kept"`
-	Consent   bool       `json:"require_consent"`
 
 	Format        uint32 `json:"format,omitempty"`
 	PartnerFormat uint32 `json:"partner_format,omitempty"`
@@ -69,9 +68,6 @@ func passiveRole(c *cobra.Command, cluster *client.Client, s *conclavev1.StatusR
 }
 
 func (v drView) text(c *cobra.Command) fmt.Stringer {
-	if v.Role == "none" && v.Consent {
-		return cli.Linef("The cluster is not paired. Run '%s' to pair a follower; the key holders must consent.", cli.CommandLine(c, "operator dr token"))
-	}
 	if v.Role == "none" {
 		return cli.Linef("The cluster is not paired. Run '%s' to pair a follower.", cli.CommandLine(c, "operator dr token"))
 	}
@@ -102,9 +98,6 @@ func (v drView) text(c *cobra.Command) fmt.Stringer {
 	}
 	if v.MaxRate != 0 {
 		add("Rate limit", "%d KiB/s", v.MaxRate>>10)
-	}
-	if v.Consent {
-		add("Pairing", "needs the key holders' consent")
 	}
 	if v.Promotion != "" {
 		add("Promotion", "%s, approved and pending", v.Promotion)
@@ -179,10 +172,11 @@ func drToken() *cobra.Command {
 replaces any unused token.
 
 The cluster that uses the token receives all data and encryption keys. Protect
-it like a root token. After "conclave operator dr consent enable", a token is
-valid only once the key holders have consented.`,
-		Example: `  conclave operator dr token
-  conclave operator dr token --context east | conclave operator dr follow --context west`,
+it like a root token. It is valid once the key holders have approved it with
+"conclave operator share submit consent".`,
+		Example: `  conclave operator dr token --context east > pairing-token
+  conclave operator share submit consent --context east    # each key holder
+  conclave operator dr follow --context west < pairing-token`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var v struct {
 				Token   string    `json:"token"`
@@ -192,7 +186,7 @@ valid only once the key holders have consented.`,
 			if err := cli.Call(c, "write", "sys/dr/token", map[string]any{"ttl_seconds": uint64(time.Duration(ttl) / time.Second), "addresses": addresses}, &v); err != nil {
 				return err
 			}
-			if v.Consent != "" {
+			if v.Consent != "" { // a server of 0.7.0 may not ask for it
 				c.PrintErrf("The token is valid once the key holders have consented. Each runs:\n  %s\n", cli.CommandLine(c, "operator share submit consent --id "+v.Consent))
 			}
 			return cli.Show(c, v, cli.Line(v.Token))

@@ -236,7 +236,7 @@ func (i *initialisation) show(c *cobra.Command, r *conclavev1.InitResponse, file
 		text = append(text, i.shown(r, &v)...)
 	}
 	if v.Profile != "" {
-		text = append(text, cli.Linef("Applied the %s profile: new secrets need a class, an owner and an environment.", v.Profile))
+		text = append(text, cli.Linef("Applied the %s profile: logins and database leases have short default TTLs, and overdue secrets are reported.", v.Profile))
 	}
 	for _, line := range r.GetApplied() {
 		text = append(text, cli.Line(line))

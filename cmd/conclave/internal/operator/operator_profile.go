@@ -52,11 +52,10 @@ func profileAdopt() *cobra.Command {
 		Use: "adopt production", Short: "Adopt the production profile", Args: cli.Positional("PROFILE"), ValidArgs: []string{productionProfile},
 		Long: `Adopt the production profile, after showing what it changes:
 
-  - New mounts require a class, an owner and an environment.
   - Login tokens last 1 hour and database leases 15 minutes by default.
-  - Pairing a follower cluster needs the key holders.
   - Rotation policies report API keys, passwords and OAuth client secrets after
     90 days, and certificates 30 days before they expire. They rotate nothing.
+  - Programs of new apps restart in turns.
 
 Existing tokens, leases and secrets do not change, and neither do TTLs that you
 have set.`,

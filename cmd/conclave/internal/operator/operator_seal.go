@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -22,7 +23,7 @@ the key shares to resume. Seals do not unseal the cluster until then, not even
 after a restart.
 
 A partitioned node keeps its keys, and can serve stale reads. The command names
-each node that has not confirmed that it is sealed, and still exits with code 0.
+each node that has not confirmed that it is sealed, and then exits with code 2.
 Stop the process of each such node.
 
 Sealing requires a leader. Without one, stop the nodes instead.`,
@@ -62,7 +63,7 @@ func showSealed(c *cobra.Command, nodes *conclavev1.NodeConfirmation) error {
 	if !confirmation.IsComplete(nodes) {
 		headline = "Sealed the cluster, but possibly not every node. Run `conclave operator unseal` to unseal it."
 	}
-	return cli.Show(c, result, cli.Sections{headline, cli.ConfirmationText(nodes)})
+	return cmp.Or(cli.Show(c, result, cli.Sections{headline, cli.ConfirmationText(nodes)}), cli.RequireConfirmation(nodes))
 }
 
 func showAlreadySealed(c *cobra.Command, status *conclavev1.StatusResponse) error {
@@ -79,7 +80,7 @@ func showAlreadySealed(c *cobra.Command, status *conclavev1.StatusResponse) erro
 		headline = "The node that responded is already sealed, so this command changed nothing.\n" +
 			"If other nodes are serving, run it again with CONCLAVE_ADDR set to one of them."
 	}
-	return cli.Show(c, result, cli.Sections{headline, cli.ConfirmationText(nodes)})
+	return cmp.Or(cli.Show(c, result, cli.Sections{headline, cli.ConfirmationText(nodes)}), cli.RequireConfirmation(nodes))
 }
 
 // explainFailedSeal uses the status, which comes from an unsealed node if the client reaches any.

@@ -53,7 +53,7 @@ want. A script passes --export-root-key, or --yes for the default.`,
 			if err := s.check(); err != nil {
 				return err
 			}
-			return s.labels.Explain(s.run())
+			return s.run()
 		}),
 	})
 	s.labels.AddFlags(c)

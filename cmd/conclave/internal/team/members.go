@@ -122,7 +122,7 @@ unused enrollment tokens and invitations. The report lists the secrets that they
 read and that were not replaced since, and what remains.
 
 NAME is a login name, METHOD:NAME, entity:NAME, or the name or ID of an entity.
-If somebody else with that name keeps access, the command exits with code 2.`,
+A name that several people have is rejected.`,
 		Example: "  conclave access offboard bob --dry-run\n  conclave access offboard ldap:bob",
 		RunE: func(c *cobra.Command, args []string) error {
 			in.Person = args[0]
@@ -139,14 +139,7 @@ If somebody else with that name keeps access, the command exits with code 2.`,
 				return err
 			}
 			first := fmt.Sprintf("Disabled %s (entity %s), and revoked %s.", r.Name, r.EntityId, count(r.RevokedTokens, "token"))
-			if err := cli.ShowMessage(c, r, reportText(r, lines{first}, in.DryRun)); err != nil || in.DryRun || len(r.Namesakes) == 0 {
-				return err
-			}
-			var others []string
-			for _, n := range r.Namesakes {
-				others = append(others, n.Name)
-			}
-			return fmt.Errorf("the name is ambiguous: %s was disabled, but not %s; if that is the same person, follow the report", cli.Printable(r.Name), cli.Printable(commas(others)))
+			return cli.ShowMessage(c, r, reportText(r, lines{first}, in.DryRun))
 		},
 	})
 	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "show the report without changing anything")

@@ -158,22 +158,31 @@ type usage struct {
 	Next    string   `json:"next_after"`
 }
 
+// uses are those of a key's versions.
+type uses struct {
+	table    cli.Table
+	versions []json.RawMessage
+	// incomplete is set if a node has not responded.
+	incomplete bool
+}
+
 // usage returns the uses of the versions below one as a table, and all uses as JSON.
-func (t *target) usage(below uint32) (cli.Table, []json.RawMessage, error) {
-	table, all := cli.NewTable("VERSION", "OPERATION", "CALLER", "COUNT", "LAST USED"), []json.RawMessage{}
+func (t *target) usage(below uint32) (uses, error) {
+	table, all, incomplete := cli.NewTable("VERSION", "OPERATION", "CALLER", "COUNT", "LAST USED"), []json.RawMessage{}, false
 	for after := "0"; after != ""; {
 		var page usage
 		var raw struct{ Versions []json.RawMessage }
 		out, err := t.call("read", "/usage", map[string]string{"after": after}, &page)
 		if err != nil {
-			return nil, nil, err
+			return uses{}, err
 		}
 		if err := json.Unmarshal(out, &raw); err != nil {
-			return nil, nil, err
+			return uses{}, err
 		}
 		all, after = append(all, raw.Versions...), page.Next
 		for _, node := range page.Missing {
 			cli.Warn(t.Command, "The latest uses on the node "+node+" are missing")
+			incomplete = true
 		}
 		for _, v := range page.Versions {
 			for _, total := range v.Totals {
@@ -192,31 +201,35 @@ func (t *target) usage(below uint32) (cli.Table, []json.RawMessage, error) {
 			}
 		}
 	}
-	return table, all, nil
+	return uses{table, all, incomplete}, nil
 }
 
 func usageCommand() *cobra.Command {
 	return onKey(&cobra.Command{
 		Use: "usage KEY", Short: "Show who uses each version of a key", Args: cli.Positional("KEY"), Example: "  conclave transit usage orders",
 	}, func(t *target, _ []string) error {
-		table, all, err := t.usage(1 << 31)
+		u, err := t.usage(1 << 31)
 		if err != nil {
 			return err
 		}
-		return cli.Show(t.Command, map[string]any{"versions": all}, table.Or(cli.Linef("No use of %s is recorded.", t.shown())))
+		err = cli.Show(t.Command, map[string]any{"versions": u.versions}, u.table.Or(cli.Linef("No use of %s is recorded.", t.shown())))
+		if err == nil && u.incomplete {
+			return cli.ErrReported
+		}
+		return err
 	})
 }
 
 // confirm shows the uses of the versions below one, and asks.
 func (t *target) confirm(below uint32, format string, args ...any) error {
-	table, _, err := t.usage(below)
+	u, err := t.usage(below)
 	switch {
 	case errors.Is(err, client.ErrDenied):
 		cli.Warn(t.Command, "You may not read who uses the key")
 	case err != nil:
 		return err
-	case len(table) > 1:
-		fmt.Fprintln(t.ErrOrStderr(), table)
+	case len(u.table) > 1:
+		fmt.Fprintln(t.ErrOrStderr(), u.table)
 	}
 	return cli.Confirm(t.Command, format, args...)
 }
