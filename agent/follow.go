@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -239,7 +240,7 @@ func (f *follower) keep(ctx context.Context, c content, lease *client.Lease) {
 	earliest := time.Now().Add(lease.TTL) // Expires is early if the request has waited out an outage
 	f.warnAtExpiry(ctx, func() time.Time { return slices.MaxFunc([]time.Time{earliest, lease.Expires()}, time.Time.Compare) })
 	var why string
-	f.deadline, why = f.hold(ctx, lease, again)
+	f.deadline, why = f.hold(ctx, lease)
 	switch {
 	case ctx.Err() != nil:
 	case f.frozen != "" && !isRole(f.Query, reference.Certificate):
@@ -251,26 +252,23 @@ func (f *follower) keep(ctx context.Context, c content, lease *client.Lease) {
 }
 
 // hold waits until another lease is needed. It returns why, and until when this one is certainly
-// valid. The client learns of a revocation at the next renewal, which can be hours later, so hold
-// looks the lease up in between.
-func (f *follower) hold(ctx context.Context, lease *client.Lease, every time.Duration) (deadline time.Time, why string) {
-	for f.wait(ctx, spread(every), lease.Done()) {
-		_, err := f.cluster.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": lease.ID})
-		if errors.Is(err, client.ErrNotFound) {
-			return time.Now(), "was revoked"
-		}
-		if errors.Is(err, client.ErrUnauthenticated) && !f.replaced() {
-			return time.Now(), "belongs to an identity that is no longer valid"
-		}
-	}
+// valid.
+func (f *follower) hold(ctx context.Context, lease *client.Lease) (deadline time.Time, why string) {
+	f.wait(ctx, math.MaxInt64, lease.Done())
 	select {
 	case <-lease.Done():
-		if err := lease.Err(); err != nil {
-			return time.Now(), fmt.Sprintf("was not renewed (%v)", err)
-		}
-		return lease.Expires(), "expires at " + lease.Expires().UTC().Format(time.DateTime+" UTC")
 	default:
 		return time.Now(), "expires with the token or certificate that was replaced"
+	}
+	switch err := lease.Err(); {
+	case err == nil:
+		return lease.Expires(), "expires at " + lease.Expires().UTC().Format(time.DateTime+" UTC")
+	case errors.Is(err, client.ErrNotFound):
+		return time.Now(), "was revoked"
+	case errors.Is(err, client.ErrUnauthenticated):
+		return time.Now(), "belongs to an identity that is no longer valid"
+	default:
+		return time.Now(), fmt.Sprintf("was not renewed (%v)", err)
 	}
 }
 

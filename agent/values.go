@@ -113,7 +113,8 @@ func FollowWith(ctx context.Context, cluster *client.Client, path string, o Foll
 	hold := func(path string, l *client.Lease) {
 		defer replace()
 		f := &follower{feed: &set.feed, replaced: cluster.WatchIdentity()}
-		if _, why := f.hold(resumed, l, again); resumed.Err() == nil {
+		_, why := f.hold(resumed, l)
+		if resumed.Err() == nil {
 			o.Log("the lease on %s %s; requesting a new one", path, why)
 		}
 	}

@@ -94,8 +94,8 @@ func (b BreakGlass) Resume(ctx context.Context, id string) (*conclavev1.Order, e
 	return exchange(ctx, b.cluster, "write", ordersPath+id+"/resume", nil, new(conclavev1.Order))
 }
 
-// Accept closes the residual targets of an order, whose previous values may still work outside the
-// cluster. The client must have the certificate of an approver.
+// Accept closes the residual targets of an order, although they may still work.
+// The client must have the certificate of an approver.
 func (b BreakGlass) Accept(ctx context.Context, id, reason string) (*conclavev1.Order, error) {
 	return exchange(ctx, b.cluster, "write", ordersPath+id+"/accept", &conclavev1.AcceptResidualRequest{Reason: reason}, new(conclavev1.Order))
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -23,7 +25,8 @@ type Lease struct {
 	Data json.RawMessage
 	// Warnings are what the caller should know although the call has succeeded.
 	Warnings []string
-	// TTL and Renewable are as the cluster issued the lease.
+	// TTL and Renewable are as the cluster issued the lease. The TTL ends no later than the token
+	// or certificate that requested it.
 	TTL       time.Duration
 	Renewable bool
 
@@ -32,6 +35,8 @@ type Lease struct {
 	cancel context.CancelFunc
 	kept   chan struct{} // closed when the renewals have ended
 	done   chan struct{}
+	// awaited says that the program has called Done.
+	awaited atomic.Bool
 
 	mu      sync.Mutex
 	expires time.Time
@@ -64,9 +69,9 @@ func (c *Client) Lease(ctx context.Context, verb, path string, input any) (*Leas
 	l := &Lease{
 		ID: r.GetLease().GetId(), Data: r.GetOutput(), Warnings: r.GetWarnings(),
 		TTL: seconds(r.GetLease().GetTtl()), Renewable: r.GetLease().GetRenewable(),
-		client: c, token: use.token, kept: make(chan struct{}), done: make(chan struct{}),
+		client: c, token: use.token,
 	}
-	l.start(began)
+	l.start(began, r.GetLease())
 	return l, nil
 }
 
@@ -75,42 +80,43 @@ func (c *Client) Lease(ctx context.Context, verb, path string, input any) (*Leas
 // or was revoked.
 func (c *Client) ResumeLease(ctx context.Context, id string) (*Lease, error) {
 	began := time.Now()
-	text, err := c.Call(ctx, "write", "sys/leases/lookup", map[string]string{"lease_id": id})
+	l := &Lease{ID: id, client: c}
+	status, err := l.lookUp(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var info struct {
-		TTL       uint64
-		Renewable bool
-	}
-	if err := json.Unmarshal(text, &info); err != nil {
-		return nil, err
-	}
-	l := &Lease{ID: id, TTL: seconds(info.TTL), Renewable: info.Renewable, client: c, kept: make(chan struct{}), done: make(chan struct{})}
-	l.start(began)
+	l.TTL, l.Renewable = seconds(status.Ttl), status.Renewable
+	l.start(began, status)
 	return l, nil
 }
 
 // start begins the renewals of a lease whose TTL counts from a time.
-func (l *Lease) start(from time.Time) {
+func (l *Lease) start(from time.Time, issued *conclavev1.Lease) {
 	live, cancel := context.WithCancel(context.Background())
-	l.cancel = cancel
+	l.cancel, l.kept, l.done = cancel, make(chan struct{}), make(chan struct{})
 	if l.ID == "" || !l.client.leases.add(l) {
 		close(l.kept)
 		return
 	}
 	l.setEnd(from.Add(l.TTL))
-	go l.keep(live, l.TTL, l.Renewable)
+	go l.keep(live, issued)
 }
 
-func (l *Lease) keep(ctx context.Context, life time.Duration, renewable bool) {
+func (l *Lease) keep(ctx context.Context, issued *conclavev1.Lease) {
 	defer close(l.kept)
 	defer l.client.leases.remove(l)
-	renew := func(ctx context.Context) (time.Duration, error) { return l.Renew(ctx, 0) }
-	if !renewable {
-		renew = func(context.Context) (time.Duration, error) { return time.Until(l.Expires()), nil }
+	valid, end := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	if !issued.TokenHasUseLimit { // lookups would use the token up
+		watcher.Go(func() { end(l.awaitRevocation(valid)) })
 	}
-	err := prolong(ctx, life, renew)
+	err := prolong(valid, seconds(issued.Ttl), func(ctx context.Context) (time.Duration, bool, error) {
+		status, err := l.extend(ctx, issued)
+		return seconds(status.GetTtl()), status.GetLimitedByToken(), err
+	})
+	err = cmp.Or(context.Cause(valid), err)
+	end(nil)
+	watcher.Wait()
 	if ctx.Err() != nil {
 		return
 	}
@@ -120,13 +126,77 @@ func (l *Lease) keep(ctx context.Context, life time.Duration, renewable bool) {
 	close(l.done)
 }
 
-// Done is closed when it is time for another lease: this one has ended, or ends soon and cannot be
-// renewed any more. Expires tells when, and Err why. It stays open after Revoke and Close, and for
-// an answer without a lease.
-func (l *Lease) Done() <-chan struct{} { return l.done }
+// extend renews the lease. One that is not renewable can still have gained time with its token.
+func (l *Lease) extend(ctx context.Context, issued *conclavev1.Lease) (*conclavev1.Lease, error) {
+	if issued.Renewable {
+		return l.renew(ctx, 0)
+	}
+	if issued.LimitedByToken && !issued.TokenHasUseLimit {
+		if status, err := l.lookUp(ctx); !errors.Is(err, ErrDenied) {
+			return status, err
+		}
+	}
+	return &conclavev1.Lease{Ttl: uint64(max(time.Until(l.Expires()), 0) / time.Second)}, nil
+}
 
-// Err returns why the last renewal has failed, once Done is closed: ErrNotFound for a lease that
-// was revoked. It is nil for one that has reached its maximum TTL.
+// lookUpEvery bounds how long Done stays open after a revocation. The next renewal can be hours
+// later.
+const lookUpEvery = time.Minute
+
+// awaitRevocation returns the error that shows that the lease, or its token or certificate, is no
+// longer valid. It sends no request until the program asks for Done.
+func (l *Lease) awaitRevocation(ctx context.Context) error {
+	for wallclock.Sleep(ctx, lookUpEvery-rand.N(lookUpEvery/4)) {
+		if !l.awaited.Load() {
+			continue
+		}
+		if _, err := l.lookUp(ctx); errors.Is(err, ErrNotFound) || errors.Is(err, ErrUnauthenticated) {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (l *Lease) lookUp(ctx context.Context) (*conclavev1.Lease, error) {
+	input, err := encode(map[string]string{"lease_id": l.ID})
+	if err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	r, err := l.write(ctx, "sys/leases/lookup", input)
+	if err != nil {
+		return nil, err
+	}
+	var info struct {
+		TTL       uint64
+		Renewable bool
+		Own       time.Time `json:"expire_time"`
+		Effective time.Time `json:"effective_expire_time"`
+		Latest    time.Time `json:"max_expire_time"`
+	}
+	if err := json.Unmarshal(r.GetOutput(), &info); err != nil {
+		return nil, err
+	}
+	l.setEnd(began.Add(seconds(info.TTL)))
+	limited := info.Effective.Before(info.Own) && info.Effective.Before(info.Latest)
+	return &conclavev1.Lease{Ttl: info.TTL, Renewable: info.Renewable, LimitedByToken: limited}, nil
+}
+
+// Done is closed when it is time for another lease: this one has ended, or ends soon and cannot be
+// renewed any more. That includes the expiration of its token or certificate. A revocation of any
+// of them closes it within a minute, if the client may update sys/leases/lookup and its token has
+// no use limit, and otherwise at the next renewal.
+//
+// Expires tells when the lease ends, and Err why. Done stays open after Revoke and Close, and for
+// an answer without a lease.
+func (l *Lease) Done() <-chan struct{} {
+	l.awaited.Store(true)
+	return l.done
+}
+
+// Err returns why the lease has ended, once Done is closed: ErrNotFound if it was revoked, and
+// ErrUnauthenticated if its token or certificate was. It is nil for a lease that has reached its
+// maximum TTL, or that is about to expire with its token or certificate.
 func (l *Lease) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,18 +221,22 @@ func (l *Lease) setEnd(at time.Time) {
 // Renew lets the lease last for another while, 0 means as long as at first, and returns how long
 // that is. The client does so by itself.
 func (l *Lease) Renew(ctx context.Context, increment time.Duration) (left time.Duration, err error) {
+	status, err := l.renew(ctx, increment)
+	return seconds(status.GetTtl()), err
+}
+
+func (l *Lease) renew(ctx context.Context, increment time.Duration) (*conclavev1.Lease, error) {
 	input, err := encode(map[string]any{"lease_id": l.ID, "increment": uint64(increment / time.Second)})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	began := time.Now()
 	r, err := l.write(ctx, "sys/leases/renew", input)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	left = seconds(r.GetLease().GetTtl())
-	l.setEnd(began.Add(left))
-	return left, nil
+	l.setEnd(began.Add(seconds(r.GetLease().GetTtl())))
+	return r.GetLease(), nil
 }
 
 // Revoke has the cluster take back now what the lease covers. If it fails, that happens when the
@@ -245,17 +319,22 @@ func (s *leases) close() {
 	}
 }
 
+// renewFunc returns the remaining TTL. With mayGrow, a later renewal can add time although this one
+// has added none.
+type renewFunc func(context.Context) (left time.Duration, mayGrow bool, err error)
+
 // prolong renews what has so long to live after two thirds of its time, until ctx ends, a renewal
-// is refused, or one adds nothing: then it returns nil.
-func prolong(ctx context.Context, life time.Duration, renew func(context.Context) (time.Duration, error)) error {
+// is refused, or no renewal can add anything: then it returns nil.
+func prolong(ctx context.Context, life time.Duration, renew renewFunc) error {
 	for ends := time.Now().Add(life); ; {
 		rest := wallclock.Until(ends)
 		if pause := rest*2/3 - rand.N(max(rest/10, 1)); !wallclock.Sleep(ctx, max(pause, time.Second)) {
 			return ctx.Err()
 		}
-		left, err := renew(ctx)
+		left, mayGrow, err := renew(ctx)
+		isFinal := !mayGrow || left == 0
 		switch next := time.Now().Add(left); {
-		case err == nil && next.Sub(ends) < time.Second:
+		case err == nil && isFinal && next.Sub(ends) < time.Second:
 			return nil
 		case err == nil:
 			ends = next

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"strings"
 	"sync/atomic"
@@ -155,5 +156,78 @@ func TestRevokeWithEitherRule(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// leaseOfToken serves a lease that ends with its token, whose expiration the test can move.
+type leaseOfToken struct {
+	renewable, hasUseLimit bool
+	tokenEnds              atomic.Int64
+}
+
+func (s *leaseOfToken) start(t *testing.T, life time.Duration) (*client.Lease, *fakeNode) {
+	f, own := newFakeCluster(t), time.Now().Add(24*time.Hour)
+	s.tokenEnds.Store(time.Now().Add(life).Unix())
+	n := f.node(func(context.Context, call) (any, error) {
+		ends := time.Unix(s.tokenEnds.Load(), 0)
+		if !time.Now().Before(ends) {
+			return nil, refusal(codes.Unauthenticated, "unauthenticated", "invalid token")
+		}
+		ttl := uint64(time.Until(ends) / time.Second)
+		info, err := json.Marshal(map[string]any{"ttl": ttl, "expire_time": own, "effective_expire_time": ends, "max_expire_time": own})
+		lease := &conclavev1.Lease{Id: "db/creds/ro/1", Ttl: ttl, Renewable: s.renewable, LimitedByToken: true, TokenHasUseLimit: s.hasUseLimit}
+		return &conclavev1.CallResponse{Output: info, Lease: lease}, err
+	})
+	l, err := f.client(client.Config{}, n).Lease(t.Context(), "read", "db/creds/ro", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l, n
+}
+
+func isDoneWithin(l *client.Lease, d time.Duration) bool {
+	select {
+	case <-l.Done():
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// A renewal that adds no time is not the last one while the token can be renewed.
+func TestLeaseLastsAsLongAsItsToken(t *testing.T) {
+	t.Parallel()
+	for _, renewable := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &leaseOfToken{renewable: renewable}
+			l, _ := s.start(t, 10*time.Minute)
+			for range 3 {
+				if isDoneWithin(l, 9*time.Minute) {
+					t.Fatalf("renewable %v: the lease is done although its token is renewed: %v", renewable, l.Err())
+				}
+				s.tokenEnds.Store(time.Now().Add(10 * time.Minute).Unix())
+			}
+			if !isDoneWithin(l, 10*time.Minute+time.Second) || l.Expires().Unix() > s.tokenEnds.Load() {
+				t.Errorf("renewable %v: the lease outlasts its token, until %v", renewable, l.Expires())
+			}
+		})
+	}
+}
+
+// Only the next renewal noticed a revocation, which can be hours later.
+func TestLeaseIsDoneSoonAfterItsTokenIsRevoked(t *testing.T) {
+	t.Parallel()
+	for _, hasUseLimit := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &leaseOfToken{renewable: true, hasUseLimit: hasUseLimit}
+			l, n := s.start(t, time.Hour)
+			s.tokenEnds.Store(0)
+			switch done := isDoneWithin(l, time.Minute+time.Second); {
+			case hasUseLimit && n.paths() != "db/creds/ro":
+				t.Errorf("the client has used up the token with %s", n.paths())
+			case !hasUseLimit && (!done || !errors.Is(l.Err(), client.ErrUnauthenticated)):
+				t.Errorf("done: %v, with the error %v", done, l.Err())
+			}
+		})
 	}
 }

@@ -47,16 +47,16 @@ func (c *Client) KeepToken(ctx context.Context) error {
 	return nil
 }
 
-func (c *Client) renew(ctx context.Context) (time.Duration, error) {
+func (c *Client) renew(ctx context.Context) (time.Duration, bool, error) {
 	// Reaching the maximum TTL is routine for a program that keeps renewing.
 	r, err := c.Auth().RenewToken(WithWarnings(ctx, nil), new(conclavev1.RenewTokenRequest))
-	return seconds(r.GetTtlSeconds()), err
+	return seconds(r.GetTtlSeconds()), false, err
 }
 
 func seconds(n uint64) time.Duration { return time.Duration(n) * time.Second }
 
 // start keeps a token alive that lives for a while from now.
-func (s *session) start(life time.Duration, renew func(context.Context) (time.Duration, error)) {
+func (s *session) start(life time.Duration, renew renewFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.done = cancel, make(chan struct{})
 	go func() {

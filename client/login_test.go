@@ -16,29 +16,29 @@ func TestTokenIsRenewedInTime(t *testing.T) {
 		ends, latest := began.Add(time.Hour), began.Add(24*time.Hour)
 		renewals := 0
 		var s session
-		s.start(time.Hour, func(context.Context) (time.Duration, error) {
+		s.start(time.Hour, func(context.Context) (time.Duration, bool, error) {
 			now := time.Now()
 			if !now.Before(ends) {
 				if now.Before(latest) {
 					t.Errorf("the token has ended after %v", now.Sub(began))
 				}
-				return 0, &Error{Reason: ErrUnauthenticated}
+				return 0, false, &Error{Reason: ErrUnauthenticated}
 			}
 			if since := now.Sub(began); since > 5*time.Hour && since < 5*time.Hour+15*time.Minute {
-				return 0, &Error{Reason: ErrUnavailable}
+				return 0, false, &Error{Reason: ErrUnavailable}
 			}
 			renewals++
 			if ends = now.Add(time.Hour); ends.After(latest) {
 				ends = latest
 			}
-			return time.Until(ends), nil
+			return time.Until(ends), false, nil
 		})
 		<-s.done
 		if renewals < 24 || renewals > 60 {
 			t.Errorf("renewed %d times in a day", renewals)
 		}
 		s.stop()
-		s.start(time.Hour, func(context.Context) (time.Duration, error) { return time.Hour, nil })
+		s.start(time.Hour, func(context.Context) (time.Duration, bool, error) { return time.Hour, false, nil })
 		s.stop()
 	})
 }

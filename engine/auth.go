@@ -78,6 +78,9 @@ type Roles struct {
 	// segment is the display name. EndProof revokes one. Both are nil if the method issues none.
 	Proofs   func(tx Tx, role string) ([]string, error)
 	EndProof func(tx Tx, record string) error
+	// Creators returns the Login.Creators of one of a role's Proofs, or without Proofs of the role
+	// itself, and whether that still exists. It is nil if the method stores no credentials.
+	Creators func(tx Tx, role, record string) (lineage []string, exists bool, err error)
 }
 
 // Invitations is an auth method's part of an invitation. Call.Path is the username. The caller has

@@ -423,8 +423,8 @@ type Login struct {
 	// Groups are the caller's verified external groups.
 	Groups   []string
 	Policies []string
-	// Creators is the Call.Lineage of the caller that set the credential. The login cannot approve
-	// their requests.
+	// Creators is the Call.Lineage of the caller that set the credential. A person's login cannot
+	// approve their requests.
 	Creators []string
 	// NoDefaultPolicy leaves out the policy "default".
 	NoDefaultPolicy bool

@@ -1,7 +1,7 @@
 package engine
 
 // Lineage identifies the caller, and the creators of the caller's credential. An auth method stores
-// it with a password that the caller sets for a person, and returns it in Login.Creators.
+// it with a password or secret ID that the caller sets, and returns it in Login.Creators.
 func (c *Call) Lineage() []string {
 	if known, ok := c.Identity.(interface{ Lineage() []string }); ok {
 		return known.Lineage()

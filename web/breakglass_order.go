@@ -77,6 +77,7 @@ func (r *request) statementCard(o *conclavev1.Order) *view.Card {
 	}
 	switch {
 	case o.State == "residual":
+		card.Add(view.Notice{Tone: view.Warn, Text: "The residual targets may still work. Revoke the credentials among them that you do not recognize."})
 		card.Add(view.Code{Label: "Accept the remaining risk", Text: r.command("breakglass accept %s --reason REASON", s.Id)})
 	case o.InForce:
 		card.Add(view.Code{Label: "Lift the order", Text: r.command("breakglass undo %s --reason REASON", s.Id)})

@@ -62,7 +62,7 @@ func Engine() engine.Engine {
 		Auth: engine.Auth{
 			Roles: &engine.Roles{
 				Prefix: rolePrefix, AnyCase: true, Metadata: roleName, Proofs: secretIDsOf, EndProof: endSecretID, Detach: auth.DetachOf(termsIn),
-				Alias: aliasOf, OwnsAlias: true, Credentials: []string{"/secret-id", "/custom-secret-id", "/bind-secret-id"},
+				Alias: aliasOf, OwnsAlias: true, Creators: creatorsOf, Credentials: []string{"/secret-id", "/custom-secret-id", "/bind-secret-id"},
 			},
 			Terms: auth.TermsOf(termsIn),
 		},

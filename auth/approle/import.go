@@ -64,6 +64,7 @@ func importSecretID(_ context.Context, call *engine.Call, item *conclavev1.Impor
 	}
 	s := &peerv1.SecretIDRecord{
 		Accessor: in.Accessor, Created: min(in.Created, call.Now.Unix()), Expires: in.Expires, Limited: in.Uses > 0, Uses: in.Uses, Cidrs: in.Cidrs, TokenCidrs: in.TokenCidrs, Metadata: in.Metadata,
+		Creators: call.Lineage(),
 	}
 	call.Tx.Put(accessor, &engine.Record{Index: engine.Index{Expires: s.Expires}, Value: []byte(path)})
 	return []string{accessor, path}, engine.StoreUntil(call.Tx, path, s, s.Expires)

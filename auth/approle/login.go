@@ -50,7 +50,7 @@ func login(_ context.Context, call *engine.Call, in *conclavev1.AppRoleLoginRequ
 			return nil, errLogin
 		}
 		maps.Copy(l.Metadata, secret.Metadata)
-		l.Proof = accessorPrefix + role.Edition + "/" + secret.Accessor
+		l.Proof, l.Creators = accessorPrefix+role.Edition+"/"+secret.Accessor, secret.Creators
 		if len(secret.TokenCidrs) > 0 {
 			l.CIDRs = auth.Networks(secret.TokenCidrs)
 		}

@@ -51,6 +51,7 @@ func store(ctx context.Context, call *engine.Call, in *conclavev1.AppRoleSecretI
 	}
 	s := &peerv1.SecretIDRecord{
 		Created: call.Now.Unix(), Limited: uses > 0, Uses: uses, Cidrs: in.CidrList, TokenCidrs: in.TokenBoundCidrs, Metadata: in.Metadata,
+		Creators: call.Lineage(),
 	}
 	if ttl > 0 {
 		s.Expires = s.Created + int64(ttl)
@@ -210,6 +211,19 @@ func secretIDsOf(tx engine.Tx, role string) (found []string, err error) {
 		found = append(found, path)
 	}
 	return found, nil
+}
+
+func creatorsOf(tx engine.Tx, role, accessor string) ([]string, bool, error) {
+	r, ok, err := engine.Load(tx, role, new(peerv1.AppRoleRecord))
+	if !ok || !strings.HasPrefix(accessor, accessorPrefix+r.Edition+"/") { // its role was deleted
+		return nil, false, err
+	}
+	path, ok, err := tx.Get(accessor)
+	if !ok {
+		return nil, false, err
+	}
+	s, ok, err := readSecretID(tx, string(path.Value))
+	return s.GetCreators(), ok, err
 }
 
 func endSecretID(tx engine.Tx, accessor string) error {

@@ -80,7 +80,7 @@ func newEngine(h *hasher) engine.Engine {
 			UserNames: true, Invitations: invitations{m},
 			Roles: &engine.Roles{
 				Prefix: userPrefix, Metadata: "username", Detach: auth.DetachOf(termsIn),
-				Alias: aliasOf, OwnsAlias: true, Credentials: []string{"/password"},
+				Alias: aliasOf, OwnsAlias: true, Creators: creatorsOf, Credentials: []string{"/password"},
 			},
 			Terms: auth.TermsOf(termsIn),
 		},

@@ -23,6 +23,11 @@ func find(call *engine.Call) (*peerv1.UserRecord, error) {
 	return u, err
 }
 
+func creatorsOf(tx engine.Tx, user, _ string) ([]string, bool, error) {
+	u, ok, err := engine.Load(tx, user, new(peerv1.UserRecord))
+	return u.GetCreators(), ok, err
+}
+
 func save(call *engine.Call, name string, u *peerv1.UserRecord) error {
 	return engine.Store(call.Tx, userPrefix+name, u)
 }

@@ -282,7 +282,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'import' from another store | Some items cannot be imported, and '--allow-incomplete' is not set. |
 | 'operator snapshot export' | Keys, namespaces or unknown records are left out, and '--allow-incomplete' is not set. |
 | 'breakglass drill' | An objective was missed. |
-| 'breakglass status --wait' | The order did not run, or a target is failed, manual or residual. |
+| 'breakglass status --wait' | The order did not run, a node has not confirmed it, or a target is failed, manual or residual. |
 
 'conclave scan' exits with code 3 if the scan is complete and has found secrets. 'conclave adopt' exits with code 3 if work remains.
 

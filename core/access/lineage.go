@@ -7,8 +7,16 @@ import (
 	"strings"
 )
 
-// EntityIdentity begins the identity of an entity in a lineage.
-const EntityIdentity = "entity:"
+// The prefixes of the identities in a lineage.
+const (
+	EntityIdentity      = "entity:"
+	CertificateIdentity = "certificate:"
+	TokenIdentity       = "token:"
+)
+
+// indirect precedes an identity that only break-glass orders look for. It has no effect on who can
+// approve a request.
+const indirect = "via:"
 
 // maxCreators bounds a lineage. The oldest entries are always kept, so a long chain of credentials
 // does not hide who started it.
@@ -20,9 +28,9 @@ func (c *Caller) Self() string {
 	case c.Entity != nil:
 		return EntityIdentity + c.Entity.ID
 	case IsCertificate(c.Record):
-		return "certificate:" + c.Name
+		return CertificateIdentity + c.Name
 	}
-	return "token:" + c.ID
+	return TokenIdentity + c.ID
 }
 
 // Author names the caller in a record of who has changed something. The creator of a token chooses
@@ -44,8 +52,47 @@ func (c *Caller) Lineage() []string {
 	if c == nil {
 		return nil
 	}
-	return JoinLineages(c.Creators, []string{c.Self()})
+	own := []string{c.Self()}
+	if c.Entity != nil && c.Token != nil && c.ID != "" { // an order can select the token without its entity
+		own = []string{indirect + TokenIdentity + c.ID, c.Self()}
+	}
+	return JoinLineages(c.Creators, own)
 }
+
+// Indirect returns the lineage of a machine's credential that was obtained with another, such as a
+// token for a SecretID.
+func Indirect(lineage []string) (all []string) {
+	for _, name := range lineage {
+		all = JoinLineages(all, []string{indirect + strings.TrimPrefix(name, indirect)})
+	}
+	return all
+}
+
+// IsIndirect reports whether an identity of a lineage comes from Indirect.
+func IsIndirect(name string) bool { return strings.HasPrefix(name, indirect) }
+
+// AnyTokenOf names the unknown token with which an entity has created a credential. Releases before
+// 0.8.0 recorded only the entity.
+func AnyTokenOf(identity string) string { return "token-of:" + identity }
+
+// CreatorIn returns the oldest identity of a lineage that is selected, or "".
+func CreatorIn(lineage []string, isSelected func(identity string) bool) string {
+	for i, entry := range lineage {
+		name := strings.TrimPrefix(entry, indirect)
+		namesToken := i > 0 && strings.HasPrefix(lineage[i-1], indirect+TokenIdentity)
+		switch {
+		case isSelected(name):
+			return name
+		case strings.HasPrefix(name, EntityIdentity) && !namesToken && isSelected(AnyTokenOf(name)):
+			return AnyTokenOf(name)
+		}
+	}
+	return ""
+}
+
+// IsOrphanBatch reports whether the caller has a batch token without a parent. Only its lineage
+// connects it with its creator.
+func (c *Caller) IsOrphanBatch() bool { return c != nil && c.Term != 0 && len(c.Parents) == 0 }
 
 // JoinLineages returns the identities of both lineages, each once.
 func JoinLineages(older, newer []string) []string {

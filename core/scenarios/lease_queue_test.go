@@ -322,6 +322,53 @@ func TestLeaseReportsItsRealEnd(t *testing.T) {
 	})
 }
 
+// A grant and a renewal promised the lease's own TTL, although its holder expired first.
+func TestLeaseTTLEndsWithItsHolder(t *testing.T) {
+	withFleet(t, func(s *scenario.Stage, _ *fleet) {
+		s.Policy("all", `path "*" { capabilities = ["read", "update"] }`)
+		issue := func(by *scenario.Stage, in *conclavev1.CreateTokenRequest) *scenario.Stage {
+			in.Policies = []string{"all"}
+			return s.By(by.Token(in).Token)
+		}
+		renew := func(id string) *conclavev1.Lease {
+			return s.Must(engine.Write, "sys/leases/renew", &conclavev1.LeaseRequest{LeaseId: id}).(*conclavev1.Leased).Lease
+		}
+		parent, certified := issue(s, &conclavev1.CreateTokenRequest{TtlSeconds: 600}), s.By("")
+		certified.Operator = s.Certified(&conclavev1.IssueCertificateRequest{Name: "app", Role: conclavev1.Role_ROLE_OPERATOR, TtlSeconds: 600}).Operator
+		var ofParent []string
+		for name, c := range map[string]struct {
+			holder     *scenario.Stage
+			isOfParent bool
+		}{
+			"token":                {parent, true},
+			"child":                {issue(parent, &conclavev1.CreateTokenRequest{TtlSeconds: 7200}), true},
+			"token at its max TTL": {issue(s, &conclavev1.CreateTokenRequest{TtlSeconds: 600, ExplicitMaxTtlSeconds: 600}), false},
+			"certificate":          {certified, false},
+		} {
+			granted, err := c.holder.IssueLease("db/creds/a/1h")
+			if err != nil {
+				s.Fatal(name, err)
+			}
+			shown := s.Must(engine.Write, "sys/leases/lookup", &conclavev1.LeaseRequest{LeaseId: granted.Id}).(*conclavev1.LeaseInfo)
+			for _, l := range []*conclavev1.Lease{granted, renew(granted.Id), {Ttl: shown.Ttl, LimitedByToken: c.isOfParent}} {
+				if l.Ttl < 590 || l.Ttl > 600 || l.LimitedByToken != c.isOfParent {
+					s.Errorf("%s: %v", name, l)
+				}
+			}
+			if c.isOfParent {
+				ofParent = append(ofParent, granted.Id)
+			}
+		}
+		parent.Op(engine.Write, "auth/token/renew-self", `{"increment": "3h"}`)
+		s.Advance(30 * time.Minute)
+		for _, id := range ofParent {
+			if l := renew(id); l.Ttl < 3590 || l.LimitedByToken {
+				s.Errorf("after the renewal of its token: %v", l)
+			}
+		}
+	})
+}
+
 // After a failover, a creation is made once more. A revocation was rejected until then.
 func TestRevocationReplacesARepeatedCreation(t *testing.T) {
 	t.Parallel()

@@ -6,6 +6,7 @@ package breakglass
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,6 +73,10 @@ func (s *site) connect(as client.Config, nodes ...*harness.Node) *client.Client 
 
 // certify issues a certificate: an operator's if it has no policies.
 func (s *site) certify(name string, policies ...string) (as client.Config, serial string) {
+	return s.certifyAs(s.Context(), s.operator, name, policies...)
+}
+
+func (s *site) certifyAs(ctx context.Context, issuer *client.Client, name string, policies ...string) (as client.Config, serial string) {
 	key, err := ca.NewKey()
 	s.ok(err)
 	request := &conclavev1.IssueCertificateRequest{Name: name, Role: conclavev1.Role_ROLE_CLIENT, Policies: policies}
@@ -80,7 +85,7 @@ func (s *site) certify(name string, policies ...string) (as client.Config, seria
 	}
 	request.CertificateRequest, err = ca.Request(key)
 	s.ok(err)
-	issued, err := s.operator.Sys().IssueCertificate(s.Context(), request)
+	issued, err := issuer.Sys().IssueCertificate(ctx, request)
 	s.ok(err)
 	text, err := ca.EncodeKey(key)
 	s.ok(err)

@@ -43,7 +43,10 @@ func TestOffboardingALoginAndAnOperatorWithOneName(t *testing.T) {
 	// Removing an app was declared as a mere withdrawal, which a quarantine allows.
 	c.Alice.Run("breakglass", "order", "entity=lead", "environment=prod", "--do", "quarantine", "--incident", "INC-1", "--reason", "leak", "--yes")
 	c.Bob.Run("approval", "approve", "--kind", "breakglass", "INC-1", "--yes")
-	c.Alice.Run("breakglass", "status", "INC-1", "--wait")
+	if _, err := c.Alice.Try("breakglass", "status", "INC-1", "--wait"); err == nil {
+		t.Error("the order is done, although the lead's enrollment token works")
+	}
+	contains(c.Alice.Run("breakglass", "targets", "INC-1", "--open"), "enrollment-token .*residual")
 	for _, command := range []string{"app remove web/shop", "app identity remove web/shop --id edge"} {
 		_, err := c.Lead.Try(strings.Fields(command + " --env prod --yes")...)
 		contains(fmt.Sprint(err), "break-glass")

@@ -152,7 +152,7 @@ func TestOrdersAndDrillsNameUnconfirmedNodes(t *testing.T) {
 
 	s.partition()
 	s.prints(order+"DURING", namesEdge...)
-	s.prints("breakglass status DURING --wait", append(namesEdge, "State +done")...)
+	s.failsWith("breakglass status DURING --wait", append(namesEdge, "State +done")...)
 	s.checkConfirmation(s.prints("breakglass status DURING -o json"))
 	s.prints("breakglass timeline DURING", "done .*not confirmed by n3, n4")
 	s.prints("breakglass list", "DURING .*not confirmed by n3, n4", "BEFORE .*in force +disable")
@@ -165,7 +165,7 @@ func TestOrdersAndDrillsNameUnconfirmedNodes(t *testing.T) {
 
 	s.network.Heal()
 	testwait.Eventually(t, func() error {
-		out, err := s.Try("", "breakglass", "status", "DURING")
-		return matchAll(fmt.Sprint(out, err), "confirmed by all 4 nodes")
+		out, err := s.Try("", "breakglass", "status", "DURING", "--wait")
+		return matchAll(fmt.Sprint(out, err), "confirmed by all 4 nodes", "<nil>$")
 	})
 }

@@ -5,9 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -106,42 +103,4 @@ func (s *Store) followCache(e *entry, tx *state.Tx, t *target) (status, detail s
 	}
 	e.residualUntil(t, time.Unix(t.Expires, 0))
 	return order.Residual, cacheDetail(t), nil
-}
-
-// watchCaches continues a residual order once the status of a cache would change. Other residual
-// targets only wait for a time.
-func (s *Store) watchCaches(e *entry) error {
-	if !slices.ContainsFunc(e.Order.Counts, func(c *conclavev1.OrderCount) bool { return c.Kind == kindCache && c.Status == order.Residual }) {
-		return e.heedTime()
-	}
-	var until time.Time
-	for path, x := range e.tx.View.Scan(pagesPrefix+e.said.Id+"/", "") {
-		if x.Version == 0 {
-			continue
-		}
-		p, err := loadPage(e.tx, path)
-		if err != nil {
-			return err
-		}
-		for _, t := range p.Targets {
-			if t.Shown.Status != order.Residual {
-				continue
-			}
-			if t.Shown.Kind != kindCache {
-				if t.Shown.ResidualUntil.AsTime().After(until) {
-					until = t.Shown.ResidualUntil.AsTime()
-				}
-			} else if _, detail, err := s.hit(e, t); err != nil {
-				return err
-			} else if detail != t.Shown.Detail {
-				e.Step = stepWork
-			}
-		}
-	}
-	if e.Step == stepWork { // the remaining caches extend it again
-		if e.Order.ResidualUntil = nil; until.After(e.now) {
-			e.Order.ResidualUntil = timestamppb.New(until)
-		}
-	}
-	return nil
 }

@@ -2,6 +2,7 @@ package breakglass
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"net/netip"
 	"path"
@@ -55,7 +56,7 @@ func (f *search) addCredential(in *space, kind, record string) error {
 		return err
 	}
 	f.ids[c.ID] = true
-	f.noteCreator(c.Self())
+	f.noteCredential(c)
 	if c.ACL != nil {
 		f.rights[c.ACL] = in
 	}
@@ -146,7 +147,7 @@ func (f *search) findEntities(in *space) error {
 		if f.has(order.Revoke, order.Disable, order.Quarantine) {
 			f.add(in, kindEntity, record, e.ID, e.Subject.Entity.Name)
 		}
-		f.noteCreator(access.EntityIdentity + e.ID)
+		f.noteEntity(e)
 		if f.ids[e.ID] = true; f.scope.Whole() {
 			continue
 		}
@@ -161,15 +162,30 @@ func (f *search) findEntities(in *space) error {
 // addLogins adds what an entity gets by the roles that it has logged in by. Its tokens may all have
 // expired by now.
 func (f *search) addLogins(in *space, e *access.Entity) error {
-	for _, alias := range e.Subject.Aliases {
-		if _, m := f.Mounts.ByAccessor(in.View, alias.Mount); m != nil && m.Engine.Auth.Roles != nil {
-			role := m.Engine.Auth.Roles.Prefix + cmp.Or(alias.Metadata[m.Engine.Auth.Roles.Metadata], alias.Name)
-			if err := f.addRole(in, m, role, e); err != nil {
-				return err
-			}
+	for m, role := range f.rolesOf(in, e) {
+		if err := f.addRole(in, m, role, e); err != nil {
+			return err
 		}
 	}
 	return f.addRights(in, &access.Caller{Entity: e})
+}
+
+// rolesOf yields the roles or users that an entity has logged in with. The entity can be nil.
+func (f *search) rolesOf(in *space, e *access.Entity) iter.Seq2[*mount.Mount, string] {
+	return func(yield func(*mount.Mount, string) bool) {
+		if e == nil {
+			return
+		}
+		for _, alias := range e.Subject.Aliases {
+			_, m := f.Mounts.ByAccessor(in.View, alias.Mount)
+			if m == nil || m.Engine.Auth.Roles == nil {
+				continue
+			}
+			if roles := m.Engine.Auth.Roles; !yield(m, roles.Prefix+cmp.Or(alias.Metadata[roles.Metadata], alias.Name)) {
+				return
+			}
+		}
+	}
 }
 
 func (f *search) addRights(in *space, c *access.Caller) error {

@@ -16,6 +16,8 @@ import (
 func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*target, err error) {
 	q.unstored = s.searchUnstored(ctx, seen.Scope, seen.said.Actions)
 	var earlier []earlierCopy
+	var creators map[string]bool
+	var selected map[state.Key]bool
 	err = s.look(seen.said.Id, func(e *entry) (err error) {
 		if e.has(order.Access) {
 			found, err = s.readByAccess(e)
@@ -30,12 +32,21 @@ func (s *Store) find(ctx context.Context, seen *entry, q inquiry) (found []*targ
 		if err == nil {
 			found, seen.Scope, seen.Order.Warnings, seen.Order.Exclusions = f.targets, f.scope.Scope, f.cautions(), f.exclusions()
 		}
+		if err == nil && e.Step == stepCollect {
+			found, creators, selected = append(found, f.createdTargets...), f.creators, f.selected
+		}
 		return err
 	})
 	if err == nil && len(earlier) > 0 {
 		err = s.markEarlier(ctx, seen, earlier)
 	}
-	return found, err
+	if err != nil || len(creators) == 0 {
+		return found, err
+	}
+	// Their batch tokens have worked until now.
+	later, err := s.cutOffCreators(ctx, seen, creators, selected)
+	known := keysOf(found)
+	return append(found, slices.DeleteFunc(later, func(t *target) bool { return known[keyOf(t)] })...), err
 }
 
 func (s *Store) stage(ctx context.Context, seen *entry) (bool, error) {
@@ -91,7 +102,7 @@ func (s *Store) collect(ctx context.Context, seen *entry) (bool, error) {
 	}
 	found, known := s.withMatched(seen, found)
 	for _, t := range found {
-		t.Shown.Late = seen.Scope != nil && !isRelated(t)
+		t.Shown.Late = seen.Scope != nil && !isRelated(t) && !isCreated(t)
 	}
 	matches := keysOf(found)
 	all, err := s.revise(ctx, seen.said.Id, found, func(root *state.View, t *target) bool {

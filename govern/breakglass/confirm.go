@@ -29,7 +29,7 @@ func (s *Store) confirmIfFinished(ctx context.Context, id string) (*conclavev1.N
 
 // isFinished reports whether only the change to the state done is left.
 func (e *entry) isFinished() bool {
-	if e.awaitsRelease() || e.awaitsSeal() {
+	if e.awaitsRelease() || e.awaitsSeal() || e.CreatedEnded {
 		return false
 	}
 	return order.Count(e.Order.Counts, order.Planned, order.Waiting, order.Residual) == 0

@@ -11,6 +11,10 @@ import (
 
 // hit buffers what an order does to a target next, and returns the status after that.
 func (s *Store) hit(e *entry, t *target) (status, detail string, err error) {
+	if isCreated(t) {
+		status, detail = s.followCreated(e, t)
+		return status, detail, nil
+	}
 	in, open := e.tx.View.In(t.Namespace)
 	if !open && isDeleted(e.tx.View, t.Namespace) {
 		return order.Skipped, "its namespace was deleted", nil

@@ -18,7 +18,6 @@ const (
 	whyUnreadable    = "unreadable"
 	whyReaders       = "incomplete-readers"
 	whyNoEntity      = "no-entity"
-	whyCreated       = "created"
 	whyUnknownAuthor = "unknown-author"
 	whyStillSending  = "still-sending"
 	whyCopy          = "copied"
@@ -39,7 +38,6 @@ var explanations = []struct{ reason, text string }{
 	{whyUnreadable, "These records are damaged. Check them manually."},
 	{whyReaders, "The record of readers is incomplete, so the order may miss callers or secrets. Check with 'conclave audit search'."},
 	{whyNoEntity, "These tokens have no known entity, so the order cannot block a new login. Select their role, or the caller that created them."},
-	{whyCreated, "The selected callers created these tokens and certificates, which stay valid. Check them, and select them with token= or certificate=."},
 	{whyUnknownAuthor, "An earlier version did not record who wrote these webhooks and rotation policies, so they are not suspended. Review them."},
 	{whyStillSending, "These rotation policies continue to send values to their webhooks. To stop one, pause or delete it."},
 	{whyCopy, "These copies stay readable in other stores. Only rotating or deleting their secrets reaches them."},

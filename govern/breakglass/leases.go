@@ -17,10 +17,7 @@ import (
 func (f *search) findLeases(in *space) error {
 	tx := in.Begin(false)
 	for record, x := range in.Scan(mount.Leases, "") {
-		err := f.sortLease(in, record[len(mount.Leases):], token.HolderOf(x), func() (string, error) {
-			r, err := state.Read(tx, record, new(peerv1.LeaseRecord))
-			return r.GetEnd().GetSubject(), err
-		})
+		err := f.sortLease(in, record[len(mount.Leases):], token.HolderOf(x), subjectOf(in, record))
 		if err != nil {
 			return err
 		}
@@ -44,6 +41,9 @@ func (f *search) findLeases(in *space) error {
 // sortLease takes a lease by the prefix of its mount and its name there.
 func (f *search) sortLease(in *space, lease string, holder token.Holder, subject func() (string, error)) error {
 	held, err := f.hasHolder(holder)
+	if err == nil && !held {
+		held, err = f.isHeldByCreatedBatch(in, mount.Leases+lease)
+	}
 	if err != nil {
 		return err
 	}
@@ -67,6 +67,18 @@ func (f *search) sortLease(in *space, lease string, holder token.Holder, subject
 		f.omit(reason, in, kindLease, f.pathOf(in, lease), detail)
 		return nil
 	}
+	return f.addLease(in, lease, subject)
+}
+
+// subjectOf reads what an active lease revokes, such as an account.
+func subjectOf(in *space, record string) func() (string, error) {
+	return func() (string, error) {
+		r, err := state.Read(in.Begin(false), record, new(peerv1.LeaseRecord))
+		return r.GetEnd().GetSubject(), err
+	}
+}
+
+func (f *search) addLease(in *space, lease string, subject func() (string, error)) error {
 	account, err := subject()
 	f.add(in, kindLease, mount.Leases+lease, f.pathOf(in, lease), account)
 	return err

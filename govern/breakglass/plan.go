@@ -67,6 +67,7 @@ func (s *Store) plan(ctx context.Context, call *engine.Call, in *conclavev1.Plan
 	}
 	f.findRelated(ctx, f.comparedFor(access.CallerOf(ctx)))
 	out := &conclavev1.Plan{Required: required, Leases: map[string]uint32{}, Warnings: f.cautions(), Exclusions: f.exclusions()}
+	f.targets = append(f.targets, f.createdTargets...)
 	listed := map[string]int{}
 	for _, t := range f.targets {
 		if isSecret(t) && t.Shown.Detail != "" {
@@ -119,6 +120,8 @@ func (f *search) cautions() []string {
 	caution(f.has(order.Rotate) && (f.scope.Read != "" || f.scope.Network != "" || f.scope.NamesCallers() && len(f.rights) == 0),
 		"The permissions of expired or unstored credentials, such as batch tokens, are unknown. To cover them, select their role or the secrets.")
 	caution(f.root.AwaitsCutOver(), "An import from Vault awaits its cut-over, and the order does not reach Vault. Revoke and rotate imported credentials there too.")
+	caution(len(f.createdTargets) > 0, fmt.Sprintf("The order does not revoke the credentials that the selected callers created: %d. "+
+		"They are residual until someone revokes or accepts them.", len(f.createdTargets)))
 	caution(len(f.withOtherFields) > 0, fieldsWarning(f.withOtherFields))
 	caution(f.scope.Node != "", "The node had access to its clients' tokens and database credentials. They remain valid unless another order revokes them.")
 	return all
@@ -208,7 +211,7 @@ func (f *search) consequences(p *conclavev1.Plan) (all []string) {
 	}
 	others := len(slices.DeleteFunc(slices.Clone(p.Readers), (*conclavev1.Plan_Reader).GetSelected))
 	callers, manual := f.scope.NamesCallers() || f.scope.Whole(), order.Count(p.Counts, order.Manual)
-	say(callers && f.has(order.Revoke), "The tokens and certificates are permanently revoked. This includes batch tokens, which cannot be listed.")
+	say(callers && f.has(order.Revoke), "The tokens and certificates are permanently revoked. This includes batch tokens, which cannot be listed, and those that the callers created.")
 	say(f.has(order.Disable, order.Quarantine), "Requests and logins that match the selector are denied until the order is undone.")
 	say(f.scope.NamesTokens() && slices.ContainsFunc(f.targets, func(t *target) bool { return t.Shown.Kind == kindEntity }),
 		"The entities of the selected tokens are disabled too, with all their other tokens. Their passwords and SecretIDs work again after the undo.")

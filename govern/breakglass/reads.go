@@ -222,6 +222,7 @@ func (f *search) takeLogin(home *space, id, name, entity string) error {
 	e, err := f.entity(home.View, entity, nil)
 	if e != nil && !f.taken[e.ID] {
 		f.taken[e.ID] = true
+		f.noteEntity(e)
 		f.add(home, kindEntity, identity.EntitiesPrefix+e.ID, e.ID, e.Subject.Entity.Name)
 	}
 	return err

@@ -116,6 +116,9 @@ func (s *Store) readOrder(ctx context.Context, call *engine.Call, _ *conclavev1.
 	if err != nil {
 		return nil, err
 	}
+	if err := s.showProgress(e); err != nil {
+		return nil, err
+	}
 	if lacksConfirmation(e.Order) {
 		err = s.confirmAgain(ctx, call, e.Order)
 	}

@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -13,8 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
-// A residual target is revoked in the cluster, but may still be accepted outside. It keeps its
-// order open until its time has passed, or an approver accepts the risk.
+// A residual target may still work although the order has nothing left to do about it. It keeps its
+// order open until it has ended, or an approver accepts the risk.
 
 func (e *entry) settleResidual(t *target) (status, detail string) {
 	switch until := t.Shown.ResidualUntil; {
@@ -29,6 +32,63 @@ func (e *entry) settleResidual(t *target) (status, detail string) {
 		return order.Accepted, t.Shown.Detail + "; accepted by " + e.AcceptedBy
 	}
 	return order.Residual, t.Shown.Detail
+}
+
+// eachResidual visits the residual targets.
+func (e *entry) eachResidual(visit func(*target) error) error {
+	for path, x := range e.tx.View.Scan(pagesPrefix+e.said.Id+"/", "") {
+		if x.Version == 0 {
+			continue
+		}
+		p, err := loadPage(e.tx, path)
+		if err != nil {
+			return err
+		}
+		for _, t := range p.Targets {
+			if t.Shown.Status != order.Residual {
+				continue
+			}
+			if err := visit(t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// watchResidual continues a residual order once the status of a cache or a created credential would
+// change. Other residual targets only wait for a time.
+func (s *Store) watchResidual(e *entry) error {
+	has := func(kind string) bool {
+		return slices.ContainsFunc(e.Order.Counts, func(c *conclavev1.OrderCount) bool { return c.Kind == kind && c.Status == order.Residual })
+	}
+	if !has(kindCache) {
+		if err := e.heedTime(); err != nil || !has(kindUnexpired) {
+			return err
+		}
+	}
+	var until time.Time
+	err := e.eachResidual(func(t *target) error {
+		if t.Shown.Kind != kindCache && !isCreated(t) {
+			if t.Shown.ResidualUntil.AsTime().After(until) {
+				until = t.Shown.ResidualUntil.AsTime()
+			}
+			return nil
+		}
+		_, detail, err := s.hit(e, t)
+		if detail != t.Shown.Detail {
+			e.Step = stepWork
+		}
+		return err
+	})
+	if err != nil || e.Step != stepWork {
+		return err
+	}
+	e.Order.ResidualUntil = nil // the remaining caches extend it again
+	if until.After(e.now) {
+		e.Order.ResidualUntil = timestamppb.New(until)
+	}
+	return nil
 }
 
 func (s *Store) accept(ctx context.Context, call *engine.Call, in *conclavev1.AcceptResidualRequest) (*conclavev1.Order, error) {

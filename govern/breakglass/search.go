@@ -106,9 +106,12 @@ type search struct {
 	ids map[string]bool
 	// creators are their names in the lineages of other credentials.
 	creators map[string]bool
-	// reaches has what they hold and have created, and created the certificates among that.
+	// reaches has what they hold and have created.
 	reaches map[*space]*reach.Reach
-	created map[state.Key]bool
+	// createdTargets are what they have created, and created has the records of those. They count
+	// toward neither the bound nor the approval rules, or an intruder could block the order.
+	createdTargets []*target
+	created        map[state.Key]bool
 	// rights are the ACLs of the selected callers, with the namespace that each speaks of.
 	rights   map[*policy.ACL]*space
 	entities map[string]*access.Entity
@@ -196,7 +199,7 @@ func (s *Store) search(ctx context.Context, root *state.View, q inquiry) (*searc
 	for _, node := range q.behind {
 		f.omit(whyReaders, f.spaces[0], kindNode, node, "the node has not reported its latest reads")
 	}
-	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findCreated, f.findReads, f.findWrites, f.findOutlets, f.findSchedules, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findSessions, f.findWrapped, f.findSecrets, f.findCaches, f.findRest}
+	steps := []func(*space) error{f.findCredentials, f.findEnrollmentTokens, f.findEntities, f.findRoles, f.findFormerCreators, f.findCreated, f.findReads, f.findWrites, f.findOutlets, f.findSchedules, f.findSyncs, f.findRequesters, f.findIssued, f.findLeases, f.findSessions, f.findWrapped, f.findSecrets, f.findCaches, f.findRest}
 	if q.scope.Node != "" {
 		f.addNode()
 		steps = []func(*space) error{f.findIssued, f.findLeases, f.findSecrets, f.findCaches, f.findRest}
@@ -252,11 +255,15 @@ func (f *search) enter(v *state.View, at string) error {
 	return nil
 }
 
-func (f *search) add(in *space, kind, record, id, name string) *target {
-	t := &target{
+func newTarget(in *space, kind, record, id, name string) *target {
+	return &target{
 		Namespace: in.Namespace(), Record: record,
 		Shown: &conclavev1.OrderTarget{Kind: kind, Namespace: in.path, Id: id, Name: name, Status: order.Planned},
 	}
+}
+
+func (f *search) add(in *space, kind, record, id, name string) *target {
+	t := newTarget(in, kind, record, id, name)
 	f.targets = append(f.targets, t)
 	return t
 }

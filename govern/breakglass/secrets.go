@@ -197,7 +197,6 @@ func (f *search) findRest(in *space) error {
 		case item.Kind == kindCopy && f.has(order.Lock, order.Seal):
 			f.omit(whyCopy, in, kindCopy, item.Holder, "a copy of "+item.ParentPath())
 		case f.created[in.Key(item.Key)]:
-			f.omit(whyCreated, in, item.Kind, item.Path, "")
 		case !f.selected[in.Key(item.Key)]:
 			f.omit(whyNotSelected, in, item.Kind, item.Path, "")
 		case !f.has(order.Revoke, order.Disable, order.Quarantine):

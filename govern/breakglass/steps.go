@@ -28,7 +28,8 @@ import (
 //	access   emergency access lasts
 //	collect  what has come to match since the plan is added, which the cut-off has stopped by now
 //	work     each target is revoked or rotated, and watched until that is done
-//	residual it waits until the residual targets expire, or an approver accepts them
+//	residual it waits until the residual targets end, or an approver accepts them
+//	trace    what the created credentials have created before they ended is added
 //	resume   targets that have failed, or were left to people, are planned again
 //	review   the alarm for an approver who has acted alone lasts
 const (
@@ -38,6 +39,7 @@ const (
 	stepCollect  = "collect"
 	stepWork     = "work"
 	stepResidual = "residual"
+	stepTrace    = "trace"
 	stepResume   = "resume"
 	stepReview   = "review"
 )
@@ -73,7 +75,9 @@ func (s *Store) advance(ctx context.Context, id string) (went bool, err error) {
 	case stepWork:
 		return s.work(ctx, e)
 	case stepResidual:
-		return s.change(ctx, e, "time", s.watchCaches)
+		return s.change(ctx, e, "time", s.watchResidual)
+	case stepTrace:
+		return s.trace(ctx, e)
 	case stepResume:
 		return s.replan(ctx, e)
 	}
@@ -185,10 +189,12 @@ func (e *entry) conclude(nodes *conclavev1.NodeConfirmation) error {
 			return nil
 		}
 		if e.Order.State != order.Residual {
-			e.event("residual", "targets that may still work outside the cluster: %d", order.Count(counts, order.Residual))
+			e.event("residual", "targets that may still work: %d", order.Count(counts, order.Residual))
 		}
 		e.Order.State, e.Step = order.Residual, stepResidual
 		return e.changeCutoff(e.noteLeftovers)
+	case planned+waiting == 0 && e.CreatedEnded: // an acceptance does not cover what is found now
+		e.Order.State, e.Step, e.AcceptedBy = order.Running, stepTrace, ""
 	case planned+waiting == 0 && nodes != nil:
 		e.Order.Confirmation = nodes
 		e.AcceptedBy, e.Order.ResidualUntil = "", nil
@@ -208,9 +214,12 @@ func (e *entry) release(c *peerv1.Cutoff) {
 	e.noteLeftovers(c)
 	c.Actions = slices.DeleteFunc(c.Actions, func(action string) bool { return action == order.Revoke })
 	if scope, at := cutoff.NewScope(c.Scope), e.tx.View.Revision(); scope.NamesCallers() || scope.Whole() {
-		c.Epoch, c.Index, c.BatchUntil = at.Epoch, e.tx.View.Position(), e.now.Add(token.MaxTTL+day).Unix()
+		c.Epoch, c.Index, c.BatchUntil = at.Epoch, e.tx.View.Position(), e.batchUntil()
 	}
 }
+
+// batchUntil is when all batch tokens that exist now have expired.
+func (e *entry) batchUntil() int64 { return e.now.Add(token.MaxTTL + day).Unix() }
 
 func (e *entry) noteLeftovers(c *peerv1.Cutoff) {
 	c.Leftovers = e.has(order.Revoke) && slices.ContainsFunc(e.Order.Counts, func(n *conclavev1.OrderCount) bool { return n.Kind == kindToken && n.Status == order.Failed })

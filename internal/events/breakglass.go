@@ -13,7 +13,7 @@ var breakglass = []Type{
 	orderEvent("collected", "A break-glass order determined its final targets."),
 	orderEvent("revoked", "A break-glass order removed the selected tokens and certificates."),
 	orderEvent("sealed", "A break-glass order sealed the cluster. The event is delivered after the unseal."),
-	orderEvent("residual", "A break-glass order has targets that may still work outside the cluster. No other target is in progress."),
+	orderEvent("residual", "A break-glass order has targets that may still work. No other target is in progress."),
 	orderEvent("accepted", "An approver accepted the residual targets of a break-glass order."),
 	orderEvent("done", "A break-glass order finished. The detail counts the targets that failed or need manual action, and names the nodes that have not confirmed the order."),
 	orderEvent("resumed", "An operator retried the failed and manual targets of a break-glass order."),

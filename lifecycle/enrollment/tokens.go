@@ -50,6 +50,18 @@ func (x TokenIndex) encode(expires int64) engine.Index {
 	return engine.Index{Description: x.App, Owner: x.Creator, Environment: x.Invitee, Sensitivity: x.inviter, Expires: expires}
 }
 
+// LineageOf returns who has created a token or an invitation. Before 0.8.0, a server's token
+// recorded only its last creator.
+func LineageOf(t *conclavev1.EnrollmentToken, x *engine.Index) []string {
+	switch creator := TokenIndexOf(x).Creator; {
+	case t.Invitee != nil:
+		return t.Invitee.Creators
+	case len(t.Creators) == 0 && creator != "":
+		return []string{creator}
+	}
+	return t.Creators
+}
+
 // address is a host name, SRV name or IP address with an optional port. It needs no escaping in
 // any snippet.
 var address = lazyregexp.New(`^([A-Za-z0-9_][A-Za-z0-9_.-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?$`)
@@ -103,6 +115,7 @@ func (s *Store) CreateToken(ctx context.Context, call *engine.Call, in *conclave
 		return nil, err
 	}
 	t.Policies, t.Owner, t.Environment, t.App = withDefault(in.Policies), in.Owner, in.Environment, app
+	t.Creators = access.CallerOf(ctx).Lineage()
 	for _, name := range in.Policies {
 		if name != access.Default && tx.View.RevisionOf(access.PoliciesPrefix+name) == 0 {
 			call.Warn("The policy %s does not exist", name)
@@ -217,6 +230,7 @@ func (s *Store) enroll(_ context.Context, call *engine.Call, in *conclavev1.Enro
 	}
 	cert.Policies, cert.Owner, cert.Environment, cert.App = t.Policies, t.Owner, t.Environment, t.App
 	cert.RenewalTtlSeconds, cert.Host = t.CertificateTtlSeconds, in.Host
+	cert.Creators = access.Indirect(LineageOf(t, tx.View.Index(path)))
 	record := authority.CertificatePath(cert.Serial, cert.Fingerprint)
 	tx.GuardRights()
 	future := &access.Caller{Identity: audit.Identity{Kind: "certificate", Name: cert.Name, ID: cert.Serial}, Record: record}

@@ -32,15 +32,17 @@ type Credential struct {
 	Relation Relation
 	// ID is the accessor, serial number or ID that revokes it.
 	ID, Name, Record string
-	// Holder is the ID of an entity, or empty. Creators is a lineage.
-	Holder   string
-	Creators []string
-	Policies []string
+	// Holder is the ID of an entity, or empty.
+	Holder string
+	// Lineage is all that it derives from. Creators are those of them who have seen it.
+	Lineage, Creators []string
+	Policies          []string
 	// Inline is the policy of a certificate with grants, or nil.
 	Inline        *policy.Policy
 	HasFullAccess bool
 	// App is OWNER/NAME/ENVIRONMENT, followed by the identity for a server. Host is the server's.
-	App, Host string
+	App, Host  string
+	IsEnrolled bool
 	// CreatedBy is the display name of the creator of an enrollment token.
 	CreatedBy string
 	Invitee   *conclavev1.Invitee
@@ -68,6 +70,7 @@ func describeToken(tx *state.Tx, c *Credential, x *engine.Index) error {
 		return err
 	}
 	c.Name, c.Holder, c.Policies, c.HasFullAccess = t.DisplayName, t.EntityId, t.Policies, slices.Contains(t.Policies, access.Root)
+	c.Lineage = t.Creators
 	if !t.Person { // the lineage of a login names who invited the person
 		c.Creators = t.Creators
 	}
@@ -85,7 +88,8 @@ func describeCertificate(tx *state.Tx, c *Credential, _ *engine.Index) error {
 	}
 	c.ID, c.Name, c.Holder, c.Creators = stored.Serial, stored.Name, stored.EntityId, stored.Creators
 	c.Policies, c.HasFullAccess, c.App, c.Host = stored.Policies, person.HasFullAccess(stored), stored.App, stored.Host
-	c.Revocation = "conclave operator cert revoke " + c.ID
+	c.Lineage, c.Revocation = stored.Creators, "conclave operator cert revoke "+c.ID
+	c.IsEnrolled = stored.RenewalTtlSeconds > 0
 	c.Inline, err = access.OfGrants(stored.Grants)
 	return err
 }
@@ -96,6 +100,7 @@ func describeEnrollmentToken(tx *state.Tx, c *Credential, x *engine.Index) error
 		return err
 	}
 	index := enrollment.TokenIndexOf(x)
+	c.Lineage = enrollment.LineageOf(t, x)
 	c.Name, c.Holder, c.Policies, c.App, c.CreatedBy, c.Invitee = t.Name, index.Invitee, t.Policies, index.App, t.CreatedBy, t.Invitee
 	if index.Creator != "" { // 0.3.0 stored only a display name
 		c.Creators = []string{index.Creator}

@@ -34,7 +34,7 @@ func describeIdentity(a *conclavev1.App) (name, next string) {
 }
 
 // noteAppCredentials lists the workloads and SecretIDs of the identities that the member
-// administered, because SecretIDs and enrolled certificates do not record who requested them.
+// administered, because older SecretIDs and enrolled certificates do not record who requested them.
 func (p *report) noteAppCredentials() error {
 	for at, index := range p.tx.View.Scan(app.Prefix, "") {
 		id := at[len(app.Prefix):]

@@ -463,8 +463,8 @@ type OrderTarget struct {
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// The display name of the target.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// The status: planned, waiting, done, manual (requires an operator), failed, skipped, residual (the previous value may
-	// still work outside the cluster) or accepted (an approver accepted a residual target).
+	// The status: planned, waiting, done, manual (requires an operator), failed, skipped, residual (a previous value, or a
+	// credential that a selected caller created, may still work) or accepted (an approver accepted a residual target).
 	Status string `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	// An explanation of the status.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -566,7 +566,7 @@ func (x *OrderTarget) GetResidualUntil() *timestamppb.Timestamp {
 type OrderExclusion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason: missing-label, ca-certificate, not-selected, no-access, no-action, unreadable, sealed-namespace, not-covered, no-entity,
-	// created, unknown-author, incomplete-readers, older-nodes, copied, same-value or still-sending.
+	// unknown-author, incomplete-readers, older-nodes, copied, same-value or still-sending.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// An explanation of the reason.
 	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`

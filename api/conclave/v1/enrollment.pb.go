@@ -148,7 +148,9 @@ type EnrollmentToken struct {
 	// Set if the token is an invitation for a person, whose username is in name.
 	Invitee *Invitee `protobuf:"bytes,11,opt,name=invitee,proto3" json:"invitee,omitempty"`
 	// The invitation as a link to the web console. Present only beside token, if the node has ui_url, and not for an operator.
-	Link          *string `protobuf:"bytes,12,opt,name=link,proto3,oneof" json:"link,omitempty"`
+	Link *string `protobuf:"bytes,12,opt,name=link,proto3,oneof" json:"link,omitempty"`
+	// For a server's token, the identities that it derives from, ending with the one that created it.
+	Creators      []string `protobuf:"bytes,13,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +267,13 @@ func (x *EnrollmentToken) GetLink() string {
 		return *x.Link
 	}
 	return ""
+}
+
+func (x *EnrollmentToken) GetCreators() []string {
+	if x != nil {
+		return x.Creators
+	}
+	return nil
 }
 
 // CreateInvitationRequest creates a one-time token with which a person chooses a password and a second factor.
@@ -1272,7 +1281,7 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"\x17certificate_ttl_seconds\x18\x04 \x01(\x04B\v\xba\xb2\x19\a2592000R\x15certificateTtlSeconds\x12\x1a\n" +
 	"\x05owner\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x05owner\x12&\n" +
 	"\venvironment\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\venvironment\x12\"\n" +
-	"\taddresses\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xc6\x03\n" +
+	"\taddresses\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\taddresses\"\xe8\x03\n" +
 	"\x0fEnrollmentToken\x12\x1a\n" +
 	"\x05token\x18\x01 \x01(\tB\x04\x88\xb2\x19\x01R\x05token\x12\x14\n" +
 	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x18\n" +
@@ -1287,7 +1296,8 @@ const file_conclave_v1_enrollment_proto_rawDesc = "" +
 	"created_by\x18\n" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01R\tcreatedBy\x12.\n" +
 	"\ainvitee\x18\v \x01(\v2\x14.conclave.v1.InviteeR\ainvitee\x12\x1d\n" +
-	"\x04link\x18\f \x01(\tB\x04\x88\xb2\x19\x01H\x00R\x04link\x88\x01\x01B\a\n" +
+	"\x04link\x18\f \x01(\tB\x04\x88\xb2\x19\x01H\x00R\x04link\x88\x01\x01\x12 \n" +
+	"\bcreators\x18\r \x03(\tB\x04\xa8\xb2\x19\x01R\bcreatorsB\a\n" +
 	"\x05_link\"\xb3\x02\n" +
 	"\x17CreateInvitationRequest\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12-\n" +

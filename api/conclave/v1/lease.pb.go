@@ -28,12 +28,16 @@ type Lease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the lease.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The remaining TTL.
+	// The time until the lease expires, or until its token or certificate does if that is earlier.
 	Ttl uint64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Whether the lease can be renewed.
-	Renewable     bool `protobuf:"varint,3,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Renewable bool `protobuf:"varint,3,opt,name=renewable,proto3" json:"renewable,omitempty"`
+	// Whether the lease lasts longer than ttl if its token or enrolled certificate is renewed in time.
+	LimitedByToken bool `protobuf:"varint,4,opt,name=limited_by_token,json=limitedByToken,proto3" json:"limited_by_token,omitempty"`
+	// Whether the token of the request has a use limit. Its last use revokes the lease.
+	TokenHasUseLimit bool `protobuf:"varint,5,opt,name=token_has_use_limit,json=tokenHasUseLimit,proto3" json:"token_has_use_limit,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Lease) Reset() {
@@ -83,6 +87,20 @@ func (x *Lease) GetTtl() uint64 {
 func (x *Lease) GetRenewable() bool {
 	if x != nil {
 		return x.Renewable
+	}
+	return false
+}
+
+func (x *Lease) GetLimitedByToken() bool {
+	if x != nil {
+		return x.LimitedByToken
+	}
+	return false
+}
+
+func (x *Lease) GetTokenHasUseLimit() bool {
+	if x != nil {
+		return x.TokenHasUseLimit
 	}
 	return false
 }
@@ -238,7 +256,7 @@ type LeaseInfo struct {
 	LastRenewal *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_renewal,json=lastRenewal,proto3" json:"last_renewal,omitempty"`
 	// Whether the lease can be renewed.
 	Renewable bool `protobuf:"varint,5,opt,name=renewable,proto3" json:"renewable,omitempty"`
-	// The remaining TTL.
+	// The time until effective_expire_time.
 	Ttl uint64 `protobuf:"varint,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// The time at which the lease is revoked if neither it nor its token is renewed.
 	EffectiveExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=effective_expire_time,json=effectiveExpireTime,proto3" json:"effective_expire_time,omitempty"`
@@ -774,11 +792,13 @@ var File_conclave_v1_lease_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_lease_proto_rawDesc = "" +
 	"\n" +
-	"\x17conclave/v1/lease.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19google/protobuf/any.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"M\n" +
+	"\x17conclave/v1/lease.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x19google/protobuf/any.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa6\x01\n" +
 	"\x05Lease\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x04R\x03ttl\x12\x1c\n" +
-	"\trenewable\x18\x03 \x01(\bR\trenewable\"`\n" +
+	"\trenewable\x18\x03 \x01(\bR\trenewable\x12(\n" +
+	"\x10limited_by_token\x18\x04 \x01(\bR\x0elimitedByToken\x12-\n" +
+	"\x13token_has_use_limit\x18\x05 \x01(\bR\x10tokenHasUseLimit\"`\n" +
 	"\x06Leased\x12(\n" +
 	"\x05lease\x18\x01 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\x12,\n" +
 	"\x06answer\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x06answer\"\x9b\x01\n" +

@@ -94,10 +94,12 @@ type SecretIDRecord struct {
 	Expires  int64                  `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`
 	Limited  bool                   `protobuf:"varint,4,opt,name=limited,proto3" json:"limited,omitempty"`
 	// Uses that are left, when limited.
-	Uses          uint32            `protobuf:"varint,5,opt,name=uses,proto3" json:"uses,omitempty"`
-	Cidrs         []string          `protobuf:"bytes,6,rep,name=cidrs,proto3" json:"cidrs,omitempty"`
-	TokenCidrs    []string          `protobuf:"bytes,7,rep,name=token_cidrs,json=tokenCidrs,proto3" json:"token_cidrs,omitempty"`
-	Metadata      map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Uses       uint32            `protobuf:"varint,5,opt,name=uses,proto3" json:"uses,omitempty"`
+	Cidrs      []string          `protobuf:"bytes,6,rep,name=cidrs,proto3" json:"cidrs,omitempty"`
+	TokenCidrs []string          `protobuf:"bytes,7,rep,name=token_cidrs,json=tokenCidrs,proto3" json:"token_cidrs,omitempty"`
+	Metadata   map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The lineage of the caller who requested it. Releases before 0.8.0 did not record it.
+	Creators      []string `protobuf:"bytes,9,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +186,13 @@ func (x *SecretIDRecord) GetTokenCidrs() []string {
 func (x *SecretIDRecord) GetMetadata() map[string]string {
 	if x != nil {
 		return x.Metadata
+	}
+	return nil
+}
+
+func (x *SecretIDRecord) GetCreators() []string {
+	if x != nil {
+		return x.Creators
 	}
 	return nil
 }
@@ -458,7 +467,7 @@ const file_peer_v1_auth_proto_rawDesc = "" +
 	"\rAppRoleRecord\x12(\n" +
 	"\x04role\x18\x01 \x01(\v2\x14.conclave.v1.AppRoleR\x04role\x12\x18\n" +
 	"\aedition\x18\x02 \x01(\tR\aedition\x12*\n" +
-	"\x11imported_hmac_key\x18\x03 \x01(\tR\x0fimportedHmacKey\"\xc5\x02\n" +
+	"\x11imported_hmac_key\x18\x03 \x01(\tR\x0fimportedHmacKey\"\xe1\x02\n" +
 	"\x0eSecretIDRecord\x12\x1a\n" +
 	"\baccessor\x18\x01 \x01(\tR\baccessor\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12\x18\n" +
@@ -468,7 +477,8 @@ const file_peer_v1_auth_proto_rawDesc = "" +
 	"\x05cidrs\x18\x06 \x03(\tR\x05cidrs\x12\x1f\n" +
 	"\vtoken_cidrs\x18\a \x03(\tR\n" +
 	"tokenCidrs\x12A\n" +
-	"\bmetadata\x18\b \x03(\v2%.peer.v1.SecretIDRecord.MetadataEntryR\bmetadata\x1a;\n" +
+	"\bmetadata\x18\b \x03(\v2%.peer.v1.SecretIDRecord.MetadataEntryR\bmetadata\x12\x1a\n" +
+	"\bcreators\x18\t \x03(\tR\bcreators\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x03\n" +

@@ -512,8 +512,10 @@ type OrderRecord struct {
 	// The approver who accepted the residual targets, until the job has updated them.
 	AcceptedBy string `protobuf:"bytes,13,opt,name=accepted_by,json=acceptedBy,proto3" json:"accepted_by,omitempty"`
 	// Since format 5: the order also marks the sources of its targets, and their copies in the namespaces with these IDs.
-	Traces        bool     `protobuf:"varint,14,opt,name=traces,proto3" json:"traces,omitempty"`
-	Compared      []string `protobuf:"bytes,15,rep,name=compared,proto3" json:"compared,omitempty"`
+	Traces   bool     `protobuf:"varint,14,opt,name=traces,proto3" json:"traces,omitempty"`
+	Compared []string `protobuf:"bytes,15,rep,name=compared,proto3" json:"compared,omitempty"`
+	// A credential that a selected caller created has stopped working since the last search. It may have created others.
+	CreatedEnded  bool `protobuf:"varint,16,opt,name=created_ended,json=createdEnded,proto3" json:"created_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -653,6 +655,13 @@ func (x *OrderRecord) GetCompared() []string {
 	return nil
 }
 
+func (x *OrderRecord) GetCreatedEnded() bool {
+	if x != nil {
+		return x.CreatedEnded
+	}
+	return false
+}
+
 // TargetPage has some targets of an order.
 type TargetPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -722,8 +731,11 @@ type TargetPage_Target struct {
 	// Of a cache: the highest affected version of each secret, by its record, and whether the order selects the holder.
 	Versions       map[string]uint32 `protobuf:"bytes,12,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	HolderSelected bool              `protobuf:"varint,13,opt,name=holder_selected,json=holderSelected,proto3" json:"holder_selected,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Of a credential that a selected caller created: the result of access.CreatorIn, and its role or user in its mount.
+	Creator       string `protobuf:"bytes,14,opt,name=creator,proto3" json:"creator,omitempty"`
+	Role          string `protobuf:"bytes,15,opt,name=role,proto3" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TargetPage_Target) Reset() {
@@ -847,6 +859,20 @@ func (x *TargetPage_Target) GetHolderSelected() bool {
 	return false
 }
 
+func (x *TargetPage_Target) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
+func (x *TargetPage_Target) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
 var File_peer_v1_breakglass_proto protoreflect.FileDescriptor
 
 const file_peer_v1_breakglass_proto_rawDesc = "" +
@@ -902,7 +928,7 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"configured\x12\x16\n" +
 	"\x06forced\x18\x04 \x01(\x03R\x06forced\x12\x1d\n" +
 	"\n" +
-	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xb0\x03\n" +
+	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xd5\x03\n" +
 	"\vOrderRecord\x12(\n" +
 	"\x05order\x18\x01 \x01(\v2\x12.conclave.v1.OrderR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x12\n" +
@@ -920,10 +946,11 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"\vaccepted_by\x18\r \x01(\tR\n" +
 	"acceptedBy\x12\x16\n" +
 	"\x06traces\x18\x0e \x01(\bR\x06traces\x12\x1a\n" +
-	"\bcompared\x18\x0f \x03(\tR\bcompared\"\x99\x04\n" +
+	"\bcompared\x18\x0f \x03(\tR\bcompared\x12#\n" +
+	"\rcreated_ended\x18\x10 \x01(\bR\fcreatedEnded\"\xc7\x04\n" +
 	"\n" +
 	"TargetPage\x124\n" +
-	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\xd4\x03\n" +
+	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\x82\x04\n" +
 	"\x06Target\x12.\n" +
 	"\x05shown\x18\x01 \x01(\v2\x18.conclave.v1.OrderTargetR\x05shown\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
@@ -938,7 +965,9 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	" \x01(\x03R\x03ttl\x12\x16\n" +
 	"\x06fields\x18\v \x03(\tR\x06fields\x12D\n" +
 	"\bversions\x18\f \x03(\v2(.peer.v1.TargetPage.Target.VersionsEntryR\bversions\x12'\n" +
-	"\x0fholder_selected\x18\r \x01(\bR\x0eholderSelected\x1a;\n" +
+	"\x0fholder_selected\x18\r \x01(\bR\x0eholderSelected\x12\x18\n" +
+	"\acreator\x18\x0e \x01(\tR\acreator\x12\x12\n" +
+	"\x04role\x18\x0f \x01(\tR\x04role\x1a;\n" +
 	"\rVersionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01B9Z7github.com/conclave-secrets/conclave/api/peer/v1;peerv1b\x06proto3"

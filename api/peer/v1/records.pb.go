@@ -1357,7 +1357,9 @@ type LeaseRecord struct {
 	// The kind of the effect that tells the target of a new end, with the subject and data of the end. Empty if it knows of none.
 	Renew string `protobuf:"bytes,9,opt,name=renew,proto3" json:"renew,omitempty"`
 	// The record of the answer that is kept for a repeat. It goes with the lease.
-	Answer        string `protobuf:"bytes,10,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer string `protobuf:"bytes,10,opt,name=answer,proto3" json:"answer,omitempty"`
+	// The lineage of its holder, if that is a batch token without a parent.
+	Creators      []string `protobuf:"bytes,11,rep,name=creators,proto3" json:"creators,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1460,6 +1462,13 @@ func (x *LeaseRecord) GetAnswer() string {
 		return x.Answer
 	}
 	return ""
+}
+
+func (x *LeaseRecord) GetCreators() []string {
+	if x != nil {
+		return x.Creators
+	}
+	return nil
 }
 
 // NamespaceRecord lies in the namespace above, under the name. The namespace's own secret is beside it.
@@ -2222,7 +2231,7 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x06origin\x18\x0f \x01(\tR\x06origin\x12\x16\n" +
 	"\x06urgent\x18\x1e \x01(\bR\x06urgent\x12\x18\n" +
 	"\awaiting\x18\x1f \x01(\tR\awaiting\x12\x1a\n" +
-	"\bprogress\x18  \x01(\fR\bprogress\"\xfd\x01\n" +
+	"\bprogress\x18  \x01(\fR\bprogress\"\x99\x02\n" +
 	"\vLeaseRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
@@ -2234,7 +2243,8 @@ const file_peer_v1_records_proto_rawDesc = "" +
 	"\x03end\x18\b \x01(\v2\x0f.peer.v1.IntentR\x03end\x12\x14\n" +
 	"\x05renew\x18\t \x01(\tR\x05renew\x12\x16\n" +
 	"\x06answer\x18\n" +
-	" \x01(\tR\x06answer\"\xfc\x02\n" +
+	" \x01(\tR\x06answer\x12\x1a\n" +
+	"\bcreators\x18\v \x03(\tR\bcreators\"\xfc\x02\n" +
 	"\x0fNamespaceRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x03R\acreated\x12 \n" +

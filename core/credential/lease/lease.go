@@ -96,6 +96,9 @@ func (s *Store) grant(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *a
 		Path: inside, Id: state.NewID(), Issued: now.Unix(), Ttl: uint64(ttl / time.Second), MaxTtl: uint64(most / time.Second),
 		Renewable: l.Renewable && until == 0, End: intent.ToPeer(&l.End), Renew: l.Renew,
 	}
+	if caller.IsOrphanBatch() {
+		r.Creators = caller.Creators
+	}
 	at := mount.Leases + m.Prefix + inside + "/" + r.Id
 	mount.Promise(tx)
 	expires := endOf(now, ttl)
@@ -105,7 +108,22 @@ func (s *Store) grant(tx *state.Tx, m *mount.Mount, call *engine.Call, caller *a
 			return nil, "", err
 		}
 	}
-	return &conclavev1.Lease{Id: path + "/" + r.Id, Ttl: min(r.Ttl, left(expires, now)), Renewable: r.Renewable}, at, put(tx, at, r, expires, holder)
+	out := &conclavev1.Lease{Id: path + "/" + r.Id, Ttl: min(r.Ttl, left(expires, now)), Renewable: r.Renewable, TokenHasUseLimit: caller.Token.GetUses() > 0}
+	if _, err := s.limitToHolder(tx.View, out, holder, now); err != nil {
+		return nil, "", err
+	}
+	return out, at, put(tx, at, r, expires, holder)
+}
+
+// limitToHolder shortens the TTL in a response to what is left of the holder, and reports whether
+// it did. The stored lease keeps its own expiration, which applies if the holder is renewed.
+func (s *Store) limitToHolder(v *state.View, l *conclavev1.Lease, holder token.Holder, now time.Time) (bool, error) {
+	ends, latest, err := s.tokens.HolderEnds(v, holder)
+	if err != nil || ends >= now.Unix()+int64(l.Ttl) {
+		return false, err
+	}
+	l.Ttl, l.LimitedByToken = left(ends, now), latest > ends
+	return true, nil
 }
 
 // endOf is when a lease expires that lasts for a while. Expiry counts in seconds, and a lease shall

@@ -70,7 +70,7 @@ func (s *Store) lookup(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	expires := f.tx.View.Index(f.at).Expires
 	out := &conclavev1.LeaseInfo{
 		Id: in.LeaseId, IssueTime: timestamppb.New(time.Unix(f.r.Issued, 0)), ExpireTime: timestamppb.New(time.Unix(expires, 0)),
-		Renewable: f.r.Renewable, Ttl: left(expires, call.Now),
+		Renewable: f.r.Renewable,
 	}
 	latest := expires
 	if _, last, err := s.limits(f, call.Now); err == nil && f.r.Renewable {
@@ -80,6 +80,7 @@ func (s *Store) lookup(ctx context.Context, call *engine.Call, in *conclavev1.Le
 	if err != nil {
 		return nil, err
 	}
+	out.Ttl = left(min(expires, holderEnds), call.Now)
 	out.EffectiveExpireTime = timestamppb.New(time.Unix(min(expires, holderEnds), 0))
 	out.MaxExpireTime = timestamppb.New(time.Unix(min(latest, holderLatest), 0))
 	if f.r.Renewed != 0 {
@@ -172,6 +173,14 @@ func (s *Store) renew(ctx context.Context, call *engine.Call, in *conclavev1.Lea
 		}
 	}
 	renewed := &conclavev1.Lease{Id: id, Ttl: left(expires, call.Now), Renewable: true}
+	switch limited, err := s.limitToHolder(f.tx.View, renewed, holder, call.Now); {
+	case err != nil:
+		return nil, err
+	case limited && !renewed.LimitedByToken:
+		call.Warn("The lease expires with the token or certificate that requested it, so its TTL was capped; request new credentials with a newer one")
+	case limited && call.VaultAPI: // other clients have the field
+		call.Warn("The lease expires with the token or certificate that requested it, so its TTL was capped; renew that first")
+	}
 	return &conclavev1.Leased{Lease: renewed}, put(f.tx, f.at, f.r, expires, holder)
 }
 

@@ -248,7 +248,15 @@ func (j *judgement) selected(c *peerv1.Cutoff, s *Scope, chain []Who, marked boo
 
 // names reports whether the caller terms of an order select the caller.
 func (j *judgement) names(c *peerv1.Cutoff, s *Scope) bool {
-	return s.NamesCallers() && j.selected(c, s, j.chain, s.NamesIdentities() || s.NamesTokens())
+	return s.NamesCallers() && (j.selected(c, s, j.chain, s.NamesIdentities() || s.NamesTokens()) || j.hasMarkedCreator(c))
+}
+
+// hasMarkedCreator reports whether the caller has a batch token that a selected caller created. An
+// order cannot list such a token, so it treats the token as selected.
+func (j *judgement) hasMarkedCreator(c *peerv1.Cutoff) bool {
+	return j.Caller.IsOrphanBatch() && access.CreatorIn(j.Caller.Creators, func(name string) bool {
+		return j.Caller.Token.Issued < j.root.PositionOf(CreatorMark(c.Order, name))
+	}) != ""
 }
 
 func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
@@ -257,7 +265,7 @@ func (j *judgement) isRevoked(c *peerv1.Cutoff, s *Scope) bool {
 	}
 	chain := slices.Clone(j.chain)
 	chain[0].From = netip.Addr{}
-	return j.predates(c) && j.selected(c, s, chain, s.NamesIdentities() && !s.NamesTokens())
+	return j.predates(c) && j.selected(c, s, chain, s.NamesIdentities() && !s.NamesTokens()) || j.hasMarkedCreator(c)
 }
 
 func (j *judgement) refuses(c *peerv1.Cutoff, s *Scope) bool {

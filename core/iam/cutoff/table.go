@@ -23,6 +23,10 @@ const MarksPrefix = "core/breakglass/marks/"
 // Mark is the record in the root namespace by which an order names another.
 func Mark(id, record string) string { return MarksPrefix + id + "/" + record }
 
+// CreatorMark is the record by which an order names a selected caller, as a lineage does. It
+// applies to the orphan batch tokens that derive from the caller, and were issued before it.
+func CreatorMark(id, creator string) string { return Mark(id, "creators/"+creator) }
+
 // Table has the orders that calls are judged by, and who approves them.
 type Table struct {
 	*peerv1.CutoffTable

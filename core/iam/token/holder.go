@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -104,6 +105,15 @@ func (s *Store) HolderEnds(v *state.View, h Holder) (ends, latest int64, err err
 		last := x.Expires
 		if owner != nil && owner.Token.GetRenewable() {
 			last = cmp.Or(owner.Token.Latest, math.MaxInt64)
+		}
+		if access.IsCertificate(record) {
+			cert, err := state.Read(in.Begin(false), record, new(conclavev1.Certificate))
+			if err != nil {
+				return 0, 0, err
+			}
+			if cert.RenewalTtlSeconds > 0 { // it is enrolled, and its renewals are the same holder
+				last = math.MaxInt64
+			}
 		}
 		ends, latest = min(ends, x.Expires), min(latest, last)
 	}

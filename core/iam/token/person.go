@@ -8,10 +8,11 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// notePerson marks the token of a person's login, and records who created the means of that login.
+// notePerson records who created the means of a login, and marks the token of a person.
 func (s *Store) notePerson(tx *state.Tx, record *peerv1.TokenRecord, l *engine.Login) error {
 	t, person := s.mounts.Resolve(tx.View, engine.Write, record.Path, func(r *engine.Route) bool { return r.People })
 	if !person {
+		record.Creators = access.Indirect(l.Creators)
 		return nil
 	}
 	attached, err := identity.AliasCreators(tx, record.EntityId, t.Mount.Accessor)

@@ -55,7 +55,7 @@ func Of(c *access.Caller) *conclavev1.Actor {
 	a := holder(c)
 	for _, creator := range c.Creators {
 		// An unbound certificate that has set up all people does not exclude its namesake.
-		if c.Entity == nil || strings.HasPrefix(creator, access.EntityIdentity) {
+		if c.Entity == nil && !access.IsIndirect(creator) || strings.HasPrefix(creator, access.EntityIdentity) {
 			a.Identities = append(a.Identities, creatorPrefix+creator)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -43,7 +44,7 @@ func breakGlassStatus() *cobra.Command {
 
 A partitioned node does not learn of an order, and can serve stale reads. The
 command names each node that has not confirmed the order. Stop the process of
-each such node. These nodes do not change the exit code.`,
+each such node. With --wait, the exit code is 2 until all nodes have confirmed.`,
 		Example: "  conclave breakglass status INC-42 --wait",
 		RunE: withOrder(func(o *conclavev1.Order) bool { return isUnfinished(o) || isResidual(o) }, func(r responder, o *conclavev1.Order) error {
 			if wait {
@@ -52,7 +53,7 @@ each such node. These nodes do not change the exit code.`,
 			return r.show(o)
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run, or a target is failed, manual or residual")
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the order to finish; exit with code 2 if it does not run, a node has not confirmed it, or a target is failed, manual or residual")
 	return c
 }
 
@@ -60,6 +61,12 @@ each such node. These nodes do not change the exit code.`,
 var forPeople = map[string]string{"root-key": "conclave operator rekey start", "authority": "conclave operator ca finish"}
 
 func (r responder) await(o *conclavev1.Order) error {
+	if isResidual(o) { // a list does not show that a residual credential was just revoked
+		var err error
+		if o, err = r.Order(r.Context(), o.Statement.Id); err != nil {
+			return err
+		}
+	}
 	for told := ""; isUnfinished(o); time.Sleep(250 * time.Millisecond) {
 		progress := fmt.Sprintf("%s, %d of %d targets left", o.State, order.Count(o.Counts, order.Planned, order.Waiting), order.Count(o.Counts))
 		for _, c := range o.Counts {
@@ -80,10 +87,16 @@ func (r responder) await(o *conclavev1.Order) error {
 			return err
 		}
 	}
-	if err := r.show(o); err != nil || o.State == order.Done && order.Count(o.Counts, order.Failed, order.Manual) == 0 {
+	if err := r.show(o); err != nil || isComplete(o) {
 		return err
 	}
 	return cli.ErrReported
+}
+
+// isComplete reports whether no target is left, and no node can still serve what the order forbids.
+func isComplete(o *conclavev1.Order) bool {
+	isConfirmed := !order.NeedsConfirmation(o) || confirmation.IsComplete(o.Confirmation)
+	return o.State == order.Done && order.Count(o.Counts, order.Failed, order.Manual) == 0 && isConfirmed
 }
 
 // showSealed replaces the order's last confirmation with that of the seal.
@@ -93,7 +106,11 @@ func (r responder) showSealed(o *conclavev1.Order) error {
 		o.Confirmation = status.GetConfirmation()
 	}
 	headline := cli.Line("The cluster is sealed. The order continues after `conclave operator unseal`.")
-	return cli.ShowMessage(r.Command, o, cli.Sections{headline, cli.ConfirmationText(o.Confirmation)})
+	err := cli.ShowMessage(r.Command, o, cli.Sections{headline, cli.ConfirmationText(o.Confirmation)})
+	if err != nil || confirmation.IsComplete(o.Confirmation) {
+		return err
+	}
+	return cli.ErrReported
 }
 
 func breakGlassResume() *cobra.Command {
@@ -121,8 +138,11 @@ func breakGlassAccept() *cobra.Command {
 		Use: "accept ORDER|INCIDENT --reason TEXT", Short: "Accept the residual targets of an order", Args: oneOrder,
 		Long: `Accept the residual targets of an order, so that it can finish.
 
-The previous value of a residual target may still work outside the cluster. Only
-an approver can accept that risk. The timeline records who did, and why.`,
+A residual target is a previous value that may still work outside the cluster,
+or a credential that a selected caller created. Revoke the credentials that you
+do not recognize first, because this command accepts all that are left.
+
+Only an approver can accept the risk. The timeline records who did, and why.`,
 		Example: "  conclave breakglass accept INC-42 --reason 'the vendor confirmed the revocation'",
 		RunE: withOrder(isResidual, func(r responder, o *conclavev1.Order) error {
 			if reason == "" {
@@ -133,8 +153,8 @@ an approver can accept that risk. The timeline records who did, and why.`,
 				return err
 			}
 			all = slices.DeleteFunc(all, func(t *conclavev1.OrderTarget) bool { return t.Status != order.Residual })
-			if isResidual(o) { // or else the cluster says why not
-				if err := cli.Confirm(r.Command, "%s\nThis accepts that these previous values may still work.", targetsText(all)); err != nil {
+			if isResidual(o) || len(all) > 0 { // or else the cluster says why not
+				if err := cli.Confirm(r.Command, "%s\nThis accepts that these targets may still work.", targetsText(all)); err != nil {
 					return err
 				}
 			}

@@ -146,7 +146,7 @@ func leaseLookup() *cobra.Command {
 		Use: "show ID", Short: "Show when a lease expires", Args: cli.Positional("ID"),
 		Long: `Show when a lease expires.
 
-effective_expire_time also considers the token that holds the lease.
+ttl and effective_expire_time also consider the lease's token or certificate.
 max_expire_time is the latest time that renewals can reach.`,
 		Example: "  conclave lease show database/creds/readonly/2c9b8f3a61d04e57a1b2c3d4",
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, args []string) error {
