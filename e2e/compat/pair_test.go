@@ -61,6 +61,23 @@ func testFollowerFirst(t *testing.T) {
 	east.serves(west.written)
 }
 
+// The release issued pairing tokens without the key holders, which stayed valid for up to a day.
+func TestPairingTokenOfTheReleaseNeedsConsent(t *testing.T) {
+	t.Parallel()
+	east, west := harness.Start(t, harness.Options{Nodes: 1, Build: released}), harness.Start(t, harness.Options{Nodes: 1})
+	token := east.Run("", "operator", "dr", "token")
+	n := east.Nodes[0]
+	n.Use(today)
+	n.Stop()
+	n.Start()
+	east.Unseal()
+	east.AwaitReady()
+	if _, err := west.Try(token, "operator", "dr", "follow"); err == nil || !strings.Contains(err.Error(), "without the consent") {
+		t.Fatalf("a token without consent: %v", err)
+	}
+	west.Run(east.PairingToken(), "operator", "dr", "follow")
+}
+
 // paired is one cluster of a pair. Its operator has today's CLI.
 type paired struct {
 	mixed
