@@ -122,7 +122,7 @@ func TestPrimaryServesAfterAColdStart(t *testing.T) {
 	// Key holders who unseal the cluster end the wait, as they decide without seals.
 	a.kill()
 	_ = a.startCold()
-	a.cluster.Run("", "operator", "seal", "--yes")
+	a.cluster.Seal()
 	testwait.Eventually(t, a.cluster.TryUnseal)
 	a.writesAgain()
 }
