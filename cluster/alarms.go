@@ -60,6 +60,9 @@ type Alarm struct{ ID, Message string }
 // the replicated state, and those that heartbeats carry.
 func (a Alarm) isLocal() bool {
 	kind, _, _ := strings.Cut(a.ID, "/")
+	if kind == "move" {
+		return a.ID == kind // only the moved node raises it without a subject
+	}
 	return !slices.Contains([]string{"shares-unverified", "rekey", "disk-stall", "fitness", "link", divergenceAlarm, "duplicate"}, kind)
 }
 

@@ -76,14 +76,13 @@ func includesKeys(all, some *fsm.State) bool {
 	return true
 }
 
-// connectedGroups returns the running nodes on either side of the partition. A copy is left out
-// while its original runs, which is always in the same datacenter.
+// connectedGroups returns the running nodes on either side of the partition, without the copies.
 func (s *simulation) connectedGroups() [][]*clustertest.Node {
 	running := s.nodes((*clustertest.Node).Running)
 	var inside, outside []*clustertest.Node
 	for _, n := range running {
 		switch {
-		case isCopy(n) && slices.ContainsFunc(running, func(o *clustertest.Node) bool { return o.Address == n.ID }):
+		case isCopy(n):
 		case n.ID[:1] == s.isolated:
 			inside = append(inside, n)
 		default:

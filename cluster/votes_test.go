@@ -121,17 +121,26 @@ func TestCopyDoesNotDisplaceItsOriginal(t *testing.T) {
 	})
 }
 
-func TestNodeMovesToAnotherAddress(t *testing.T) {
+// While a node was down, a copy of it at another address received the log and voted.
+func TestCopyDoesNotReplaceAStoppedNode(t *testing.T) {
 	testsize.Heavy(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.New(t, 3)
-		old := c.Followers()[0]
-		c.Kill(old)
-		moved := c.StartCopy(c.BackUp(old))
+		leader, original := c.Leader(), c.Followers()[0]
+		c.Kill(original)
+		duplicate := c.StartCopy(c.BackUp(original))
 		c.Write(put("x", "1"))
-		expect(t, moved, "x", "1")
-		if got := c.Leader().Duplicates(); len(got) > 0 {
-			t.Errorf("the duplicates are %v", got)
+		<-time.After(30 * time.Second)
+		if duplicate.Leader() != "" {
+			t.Error("the copy follows the leader")
 		}
+		c.Kill(leader)
+		<-time.After(30 * time.Second)
+		if duplicate.Leader() != "" {
+			t.Error("the copy takes part in an election")
+		}
+		c.Start(original)
+		<-time.After(30 * time.Second)
+		expect(t, original, "x", "1")
 	})
 }

@@ -150,6 +150,7 @@ func (c *Core) buildOperate() {
 	c.members = member.New(c.host, c.authority, member.Config{
 		ID: cfg.ID, Incarnation: cfg.Incarnation, Version: cfg.Version,
 		CertificateTTL: cfg.CertificateTTL, AdoptFormat: cfg.AdoptFormat, Peers: cfg.Peers, BackupDirectory: backup.Directory, Console: string(cfg.Console),
+		PeerAddress: cfg.PeerAddress, CheckMove: c.checkMove,
 		FollowerVote: func() (uint32, string) { return c.Replication.FollowerVote() },
 	})
 	c.Restarts = member.NewRestarts(c.host, member.RestartConfig{Sealed: c.Sealed, Peers: cfg.Peers})

@@ -72,6 +72,9 @@ type Config struct {
 	ID          string
 	Incarnation uint64
 	APIAddress  string
+	// PeerAddress is where the other nodes reach it. Moves is nil without a network.
+	PeerAddress string
+	Moves       Moves
 	// ClientAddresses, if set, are given to clients instead of those of the nodes.
 	ClientAddresses []string
 	// Console is the address of the web console, if it has a fixed one.

@@ -21,12 +21,12 @@ func (c *Core) NoteDivergence(d cluster.Divergence) error {
 }
 
 // sealedAlarmKinds say that a node may be the wrong one to unseal, or why it has no leader or keys.
-var sealedAlarmKinds = []string{"divergence", "duplicate", "removed", "history", "fitness", alarmid.DiskStall, "link", "time"}
+var sealedAlarmKinds = []string{"divergence", "duplicate", alarmid.Move, "removed", "history", "fitness", alarmid.DiskStall, "link", "time"}
 
 // addSealedAlarms adds the alarms that the operator of a sealed node needs.
 func (c *Core) addSealedAlarms(status *conclavev1.StatusResponse) {
 	for _, alarm := range c.node.ActiveAlarms() {
-		if slices.Contains(sealedAlarmKinds, alarmid.Kind(alarm.ID)) {
+		if slices.Contains(sealedAlarmKinds, alarmid.Kind(alarm.ID)) && !alarmid.Has(status, alarm.ID) {
 			status.AlarmDetails = append(status.AlarmDetails, &conclavev1.Alarm{Id: alarm.ID, Message: alarm.Message})
 			status.Alarms = append(status.Alarms, alarm.Message)
 		}

@@ -31,8 +31,7 @@ func (c *Core) auditPeer(ctx context.Context, k *unseal.Keys, server, path strin
 	return err
 }
 
-// Renew issues a new certificate to a member that has proved itself as a peer, and notes where it
-// is now.
+// Renew issues a new certificate to a member that has proved itself as a peer.
 func (c *Core) Renew(ctx context.Context, id string, incarnation uint64, in *peerv1.RenewRequest) (out *peerv1.RenewResponse, err error) {
 	k, done, err := c.use()
 	if err != nil {

@@ -168,6 +168,13 @@ func (c *Core) LocalStatus(ctx context.Context) (*conclavev1.StatusResponse, err
 }
 
 func (c *Core) status(ctx context.Context, r *Request, local bool) (*conclavev1.StatusResponse, error) {
+	if out := c.moveStatus(ctx); out != nil {
+		out.Version, out.Seals = c.cfg.Version, c.seals.WhySealed()
+		if local || c.hasOperatorCertificate(r) {
+			c.addSealedAlarms(out)
+		}
+		return out, nil
+	}
 	if c.cluster() == "" {
 		return nil, errNoState
 	}
@@ -238,7 +245,8 @@ var errNoState = fault.New(fault.Unavailable, "this node has just started and ha
 var errUnsealNeedsLeader = fault.New(fault.Unavailable, "the cluster has no leader that this node can reach, and unsealing requires one; "+
 	"a quorum of nodes must be running. If the quorum is permanently lost, run 'conclave operator recover' on a surviving node")
 
-// Unseal takes a share. Shares are gathered in the memory of the leader, wherever they are given.
+// Unseal takes a share. Shares are gathered in the memory of the leader, wherever they are given,
+// except on a moved node that no leader admits.
 func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealResponse, error) {
 	call := &call{core: c, request: r, began: time.Now()}
 	out, relayed, err := c.unseal(ctx, r)
@@ -256,10 +264,17 @@ func (c *Core) Unseal(ctx context.Context, r *Request) (*conclavev1.UnsealRespon
 
 func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealResponse, relayed bool, err error) {
 	in, ok := r.Ops[0].Input.(*conclavev1.UnsealRequest)
-	c.awaitOwnElection(ctx)
-	switch {
-	case !ok:
+	if !ok {
 		return nil, false, fault.New(fault.Invalid, "a key share is required")
+	}
+	c.awaitOwnElection(ctx)
+	caller := unseal.Caller{MayReset: func() error { return c.mayReset(r) }, MayRepeat: r.overVaultAPI()}
+	if c.cfg.Moves != nil && c.Sealed() && !r.forwarded {
+		if out, err := c.cfg.Moves.AddShare(ctx, in, caller); out != nil || err != nil {
+			return out, false, err
+		}
+	}
+	switch {
 	case c.cluster() == "":
 		return nil, false, errNoState
 	case c.node.Leader() != c.host.Self() && !r.forwarded: // a leader that does not serve takes shares
@@ -280,7 +295,7 @@ func (c *Core) unseal(ctx context.Context, r *Request) (out *conclavev1.UnsealRe
 		out, _ := results[0].Output.(*conclavev1.UnsealResponse)
 		return out, true, nil
 	}
-	out, err = c.unsealer.AddShare(ctx, in, unseal.Caller{MayReset: func() error { return c.mayReset(r) }, MayRepeat: r.overVaultAPI()})
+	out, err = c.unsealer.AddShare(ctx, in, caller)
 	return out, false, err
 }
 

@@ -234,6 +234,8 @@ func (w *world) send(by *scenario.Stage, verb engine.Verb, path string, in proto
 		w.leaked = w.leaked || len(out.Changes.Changed) > 0
 	case *conclavev1.LeakReport:
 		w.leaked = w.leaked || slices.ContainsFunc(out.Places, func(p *conclavev1.LeakReport_Place) bool { return p.Path == "secret/"+guardedConfig })
+	case *conclavev1.NamespaceShares:
+		w.fields["confirmation"] = out.Confirmation
 	case *conclavev1.IssueCertificateResponse:
 		holder := w.By("")
 		holder.Operator = scenario.Certificate(w, out.Certificate)
@@ -295,6 +297,8 @@ const (
 	readGuarded  step = "read secret/data/ci/prod"
 	moveAside    step = `write sys/remount {"from": "secret", "to": "aside"}`
 	deleteTheirs step = "delete sys/namespaces/team"
+
+	confirmShares step = `write sys/namespaces-shares/team {"confirmation": "{{confirmation}}"}`
 )
 
 // ways are the steps for the routes that need an input, or other requests, to reach a secret.
@@ -318,7 +322,7 @@ var ways = map[string][][]step{
 	"write sys/sync/+":              {{"sync"}},
 	"write sys/rotation/rotate/*":   {{"write sys/rotation/rotate/secret/ci/prod"}},
 	"write sys/rotation/policies/+": {{addWebhook, sendToMine}},
-	"write sys/namespaces-seal/*":   {{`write sys/namespaces-shares/team {"shares": 1, "threshold": 1}`, "write sys/namespaces-seal/team", deleteTheirs}},
+	"write sys/namespaces-seal/*":   {{`write sys/namespaces-shares/team {"shares": 1, "threshold": 1}`, confirmShares, "write sys/namespaces-seal/team", deleteTheirs}},
 	"write sys/snapshot/restore": {
 		{"restore"},
 		{"restore secret/ci/prod"},

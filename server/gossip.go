@@ -6,19 +6,18 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/gossip"
-	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
 // runGossip takes part in the gossip until ctx ends. It only helps to find members that have moved,
-// so the node goes on without it.
+// so the node goes on without it. Its name has its address, so that a copy cannot take that name.
 func (n *node) runGossip(ctx context.Context) error {
 	id, cfg := n.identity, n.cfg
 	for {
 		port := n.machine.GossipPort()
 		g, err := gossip.New(gossip.Options{
-			Name: member.ServerID(id.ID, id.Incarnation), Bind: cfg.Listen.Gossip, Advertise: cfg.reach(cfg.Listen.Gossip), Key: id.GossipKey, Seeds: n.seeds,
+			Name: n.self() + "@" + n.peerAddress(), Bind: cfg.Listen.Gossip, Advertise: cfg.reach(cfg.Listen.Gossip), Key: id.GossipKey, Seeds: n.seeds,
 			Meta:   gossip.Meta{ID: id.ID, Incarnation: id.Incarnation, Peer: cfg.reach(cfg.Listen.Peer), API: cfg.reach(cfg.Listen.API)},
 			Logger: n.logger, Port: port,
 		})

@@ -6,30 +6,65 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
 
-// addresses finds a member: by gossip, which knows the newest address but may be wrong, by the
-// state, and by what this node remembers.
-func (n *node) addresses(server string) (found []string) {
+// addresses returns where a member is dialed. Only a member without a record is found by gossip.
+func (n *node) addresses(server string) []string {
+	address := n.recordedAddress(server)
+	switch {
+	case address == "":
+		return n.claimedAddresses(server)
+	case inject.Off("recorded-address"):
+		return append(n.claimedAddresses(server), address)
+	}
+	return []string{address}
+}
+
+// claimedAddresses returns where the processes of a member say that they are, in order.
+func (n *node) claimedAddresses(server string) (found []string) {
 	if g := n.gossip.Load(); g != nil {
 		for _, m := range g.Members() {
-			if m.Name == server {
+			if member.ServerID(m.Meta.ID, m.Meta.Incarnation) == server {
 				found = append(found, m.Meta.Peer)
 			}
 		}
 	}
-	if m := member.All(n.state.State())[server]; m != nil {
-		found = append(found, m.PeerAddress)
-	}
-	for _, m := range n.identity.members() {
-		if m.Server == server {
-			found = append(found, m.Peer)
-		}
-	}
+	slices.Sort(found)
 	return slices.Compact(found)
 }
+
+// recordedAddress returns the approved peer address of a member, or "". Until the node has caught
+// up, its state can be older than what it remembers.
+func (n *node) recordedAddress(server string) string {
+	if proof := n.proofOf(server); proof != nil {
+		return proof.Address
+	}
+	isCurrent := n.current.Load()
+	m, _ := member.Record(n.state.State(), server)
+	if m != nil && isCurrent {
+		return m.PeerAddress
+	}
+	for _, remembered := range n.identity.members() {
+		if remembered.Server == server {
+			return remembered.Peer
+		}
+	}
+	return m.GetPeerAddress()
+}
+
+// isAtRecordedAddress accepts no proof in place of the record.
+func (n *node) isAtRecordedAddress(server string) bool {
+	m, _ := member.Record(n.state.State(), server)
+	return m != nil && n.net.IsAt(server, m.PeerAddress)
+}
+
+func (n *node) self() string { return member.ServerID(n.identity.ID, n.identity.Incarnation) }
+
+func (n *node) peerAddress() string { return n.cfg.reach(n.cfg.Listen.Peer) }
 
 // apiAddresses returns where clients reach the members, in order.
 func (n *node) apiAddresses() (all []string) {
@@ -72,7 +107,7 @@ func (n *node) keepMembers(ctx context.Context) error {
 		if !n.current.Load() { // the state may be older than what this node remembers
 			continue
 		}
-		now := n.others()
+		now := n.withLeaving(n.others(), written)
 		if slices.Equal(now, written) {
 			continue
 		}
@@ -88,6 +123,18 @@ func (n *node) keepMembers(ctx context.Context) error {
 	}
 }
 
+// withLeaving adds the remembered members that have no record any more, but still a place in Raft.
+// Without their address, a copy could use their vote.
+func (n *node) withLeaving(others, remembered []neighbour) []neighbour {
+	for _, m := range remembered {
+		hasRecord := m.Server == n.self() || slices.ContainsFunc(others, func(other neighbour) bool { return other.Server == m.Server })
+		if !hasRecord && slices.ContainsFunc(n.cluster.Servers(), func(s cluster.Server) bool { return s.ID == m.Server }) {
+			others = append(others, m)
+		}
+	}
+	return others
+}
+
 // others are the other members that the state names.
 func (n *node) others() (all []neighbour) {
 	members := member.All(n.state.State())
@@ -98,10 +145,10 @@ func (n *node) others() (all []neighbour) {
 	return all
 }
 
-// moved reports whether this node is elsewhere than its cluster has on record.
-func (n *node) moved() bool {
-	m := member.All(n.state.State())[member.ServerID(n.identity.ID, n.identity.Incarnation)]
-	return m != nil && member.Move(m, n.cfg.place())
+// hasNewPlace reports whether this node's record lacks a change that needs no approval.
+func (n *node) hasNewPlace() bool {
+	m, _ := member.Record(n.state.State(), n.self())
+	return m != nil && member.UpdatePlace(m, n.cfg.place())
 }
 
 // checkRole warns of a config that promises a replica in vain: it was changed after the join, or

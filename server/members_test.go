@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -76,6 +77,7 @@ func TestMovedNodesFindEachOther(t *testing.T) {
 	for _, i := range []int{1, 2, 0} {
 		c.StopNode(i)
 		run(together, i)
+		approveMove(t, config, c.Config, i, to[i].Listen.Peer)
 		alone := config
 		alone.Addresses = config.Addresses[i : i+1]
 		sys := clienttest.Connect(t, alone).Sys()
@@ -123,6 +125,41 @@ func TestMovedNodesFindEachOther(t *testing.T) {
 	}
 	k := clienttest.Connect(t, config)
 	testwait.Eventually(t, func() error { return open(t, k, c.Shares) })
+}
+
+// approveMove requires that a moved node stays sealed, and that its status and the cluster's show
+// the command. Then it approves the move.
+func approveMove(t *testing.T, after, before client.Config, i int, address string) {
+	t.Helper()
+	name, others := fmt.Sprintf("n%d", i+1), after
+	others.Addresses = slices.Concat(after.Addresses[:i], after.Addresses[i+1:], before.Addresses[:i], before.Addresses[i+1:])
+	after.Addresses = after.Addresses[i : i+1]
+	moved, cluster := clienttest.Connect(t, after), clienttest.Connect(t, others)
+	command := "conclave operator approve-move " + name + " " + address
+	testwait.Eventually(t, func() error {
+		status, err := moved.Sys().Status(t.Context(), new(conclavev1.StatusRequest))
+		if err != nil {
+			return err
+		}
+		if !status.Sealed {
+			t.Fatalf("%s is unsealed without approval", name)
+		}
+		alarms, err := cluster.Call(t.Context(), "read", "sys/alarms", nil)
+		if !strings.Contains(fmt.Sprint(status.Alarms), command) || !strings.Contains(string(alarms), command) {
+			return fmt.Errorf("%s has the alarms %q, and the cluster %s: %v", name, status.Alarms, alarms, err)
+		}
+		return nil
+	})
+	approve := func(address string) error {
+		_, err := cluster.Call(t.Context(), "write", "sys/member-moves/"+name, map[string]string{"peer_address": address})
+		return err
+	}
+	for _, wrong := range []string{"no port", after.Addresses[0]} {
+		if approve(wrong) == nil {
+			t.Fatalf("the move of %s to %q is approved", name, wrong)
+		}
+	}
+	testwait.Eventually(t, func() error { return approve(address) })
 }
 
 // open unseals a cluster and uses it.

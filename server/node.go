@@ -113,6 +113,8 @@ type node struct {
 	syncs    *prometheus.HistogramVec
 	refusals refusals
 	survivor survivor
+	move     move
+	proofs   addressProofs
 	// current is set once the node has caught up with its leader.
 	current atomic.Bool
 	// scraped is when a monitor last read /metrics, in Unix seconds.
@@ -129,6 +131,7 @@ type node struct {
 
 func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Gatherer, logger *slog.Logger, fatal func(error)) (n *node, err error) {
 	n = &node{machine: m, cfg: cfg, identity: id, logger: logger, ownCert: cfg.ownCertificate(), syncs: newSyncHistogram(), succeeded: make(chan struct{}, 1)}
+	n.move.node = n
 	certificate, err := id.tls()
 	if err != nil {
 		return nil, err
@@ -176,7 +179,7 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	}
 	n.net = raftnet.New(raftnet.Options{
 		Identity: n.tls, Listener: listener, DialTCP: m.Dial, Addresses: n.addresses, RecordedAddress: n.recordedAddress,
-		Allowed: n.connects, Refused: n.refused, Logger: logger,
+		Proved: n.acceptProof, Allowed: n.connects, Refused: n.refused, Logger: logger,
 		Counts:  func() uint64 { return n.state.State().Epoch() },
 		Removed: func(who ca.Subject) bool { return member.IsRemoved(n.state.State(), who.Name, who.Incarnation) },
 	})
@@ -185,6 +188,7 @@ func newNode(m machine.Machine, cfg *Config, id *identity, metrics prometheus.Ga
 	n.core = core.New(core.Config{
 		ID: id.ID, Incarnation: id.Incarnation, APIAddress: cfg.reach(cfg.Listen.API), ClientAddresses: cfg.clientAddresses(), Console: consolelink.Origin(cfg.UIURL), Version: Version,
 		FSM: n.state, Audit: n.audit, Engines: slices.Concat(engines(), m.Engines()), Methods: methods(), Peers: n.peers, Logger: logger, CertificateTTL: cfg.certificateTTL,
+		PeerAddress: n.peerAddress(), Moves: &n.move,
 		Checkpoints: checkpoints, Sinks: cfg.sinks, Seals: cfg.sealsConfig(), ReviewPod: cfg.Kubernetes.review(), Expirations: n.expirations, Facts: n.facts,
 		Features:    features.Config{TokenFiles: cfg.syncTokenFiles(), AuditRetention: cfg.audit.retention}.Build,
 		OtherQuorum: func() []string { return n.cluster.OtherQuorum() },
@@ -267,7 +271,9 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 	outer, lasting := errgroup.WithContext(lasting)
 	outer.Go(func() error { return n.net.Run(lasting) })
 	outer.Go(func() error {
-		return (&peer.Server{Core: n.core, Identity: n.tls, Allowed: n.allowed, Fitness: n.cluster.Fitness, Logger: n.logger, Log: n.cluster.Position}).Run(lasting, n.net.Accept(raftnet.GRPC))
+		return (&peer.Server{
+			Core: n.core, Identity: n.tls, Allowed: n.allowed, Fitness: n.cluster.Fitness, Logger: n.logger, Log: n.cluster.Position, AtRecordedAddress: n.isAtRecordedAddress,
+		}).Run(lasting, n.net.Accept(raftnet.GRPC))
 	})
 	outer.Go(func() error { return n.runGossip(lasting) })
 	outer.Go(func() error { n.reserve.watch(lasting, n.cluster.Alarm); return nil })
@@ -293,6 +299,7 @@ func (n *node) run(ctx context.Context, api, web net.Listener, settle func(conte
 	inner.Go(func() error { return n.askMembers(ctx) })
 	inner.Go(func() error { return n.watchDuplicates(ctx) })
 	inner.Go(func() error { return n.announceAddress(ctx) })
+	inner.Go(func() error { return n.move.run(ctx) })
 	inner.Go(func() error { return n.endRestart(ctx) })
 	inner.Go(func() error { return n.tidyAudit(ctx) })
 	inner.Go(func() error { return n.publishCA(ctx) })

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/withdrawal"
 	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/transport/raftnet"
 )
 
 // survivor is what a node without a leader has seen of others that live, since its start. Their
@@ -58,7 +59,7 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 	defer cancel()
 	began, servers := time.Now(), n.cluster.Servers()
 	// A member that takes this node for removed, or for a copy, tells it no position.
-	announced, rivals := make([]bool, len(servers)), make([]string, len(servers))
+	announced, heard := make([]bool, len(servers)), make([]raftnet.Reception, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
 		m := &conclavev1.RecoveryPlan_Member{NodeId: member.NodeID(s.ID), Voter: s.Voter}
@@ -72,8 +73,7 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 			m.Answers, m.Term, m.Index = err == nil || fault.Is(err, fault.Unimplemented), at.Term, at.Index
 		})
 		asked.Go(func() {
-			rival, err := n.net.Announce(ctx, s.ID, n.cfg.reach(n.cfg.Listen.Peer))
-			announced[i], rivals[i] = err == nil, rival
+			heard[i], announced[i] = n.announce(ctx, s.ID, nil)
 		})
 	}
 	asked.Wait()
@@ -81,19 +81,22 @@ func (n *node) planRecovery(ctx context.Context, whole *fsm.State, own cluster.P
 	for i, m := range plan.Members {
 		m.Answers = m.Answers || announced[i] || slices.Contains(rejecting, m.NodeId)
 	}
-	plan.Hindrance = cmp.Or(n.whyRejected(rejecting, rivals), n.hindrance(plan.Members, own))
+	plan.Hindrance = cmp.Or(n.whyRejected(rejecting, heard), n.hindrance(plan.Members, own))
 	return plan, nil
 }
 
 // whyRejected says why running members do not take this process for a member, or returns "".
-func (n *node) whyRejected(rejecting, rivals []string) string {
+func (n *node) whyRejected(rejecting []string, heard []raftnet.Reception) string {
 	const outcome = "a recovery here would create a second cluster with old secrets"
-	if i := slices.IndexFunc(rivals, func(address string) bool { return address != "" }); i >= 0 {
-		return fmt.Sprintf("this process is a copy of %s, which is running at %s; %s. Stop this process", n.identity.ID, rivals[i], outcome)
+	if i := slices.IndexFunc(heard, func(r raftnet.Reception) bool { return r.Rival != "" }); i >= 0 {
+		return fmt.Sprintf("this process is a copy of %s, which is running at %s; %s. Stop this process", n.identity.ID, heard[i].Rival, outcome)
 	}
 	if len(rejecting) > 0 {
 		return fmt.Sprintf("running nodes reject this node (%s), so the cluster has removed or replaced %s; %s. "+
 			"Stop this node, and join it again with an empty data directory", strings.Join(rejecting, ", "), n.identity.ID, outcome)
+	}
+	if slices.ContainsFunc(heard, func(r raftnet.Reception) bool { return r.Recorded != "" && r.Recorded != n.peerAddress() }) {
+		return fmt.Sprintf("running nodes have another address for %s; %s. To approve its move, run 'conclave operator unseal' on it", n.identity.ID, outcome)
 	}
 	return ""
 }
@@ -239,16 +242,21 @@ func (n *node) openAlone(ctx context.Context, shares []string) error {
 			return errors.New("the node is not the leader yet")
 		}
 	}
+	n.move.forget() // or these shares would add to an earlier attempt
 	for _, share := range shares {
 		if !n.core.Sealed() {
 			break
 		}
-		r := &core.Request{ID: state.NewID(), Edge: "socket", Ops: []core.Op{{
-			Verb: engine.Write, Path: "sys/unseal", Input: &conclavev1.UnsealRequest{Share: []byte(share)},
-		}}}
-		if _, err := n.core.Unseal(ctx, r); err != nil {
+		if _, err := n.submitShare(ctx, []byte(share)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// submitShare submits a key share that this node has received in another way.
+func (n *node) submitShare(ctx context.Context, share []byte) (*conclavev1.UnsealResponse, error) {
+	return n.core.Unseal(ctx, &core.Request{ID: state.NewID(), Edge: "socket", Ops: []core.Op{{
+		Verb: engine.Write, Path: "sys/unseal", Input: &conclavev1.UnsealRequest{Share: share},
+	}}})
 }

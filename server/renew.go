@@ -17,7 +17,7 @@ import (
 
 // renew replaces the node's certificate when two thirds of its life are over, and at once when it
 // is not valid yet or lacks a name that was configured since, the cluster has a new authority, or
-// the node has moved.
+// the node's move was approved.
 func (n *node) renew(ctx context.Context) error {
 	// If this node's clock is behind, no renewal makes the certificate valid by it.
 	var renewedInVain time.Time
@@ -54,8 +54,11 @@ func (n *node) renew(ctx context.Context) error {
 // isOutdated reports whether a certificate no longer fits this node or its cluster. A restored node
 // can have the certificate of an earlier address, although its record is current.
 func (n *node) isOutdated(leaf *x509.Certificate) bool {
-	if n.moved() || leaf.CheckSignatureFrom(n.identity.authorities().Current) != nil {
+	if n.hasNewPlace() || leaf.CheckSignatureFrom(n.identity.authorities().Current) != nil {
 		return true
+	}
+	if n.core.Members().HasMoved(n.state.State()) { // a new certificate would name the recorded address
+		return false
 	}
 	return !ca.Covers(leaf, append([]string{n.cfg.Advertise}, n.cfg.Names...))
 }

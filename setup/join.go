@@ -121,7 +121,7 @@ func (s *setup) verifyJoin(ctx context.Context, seals []string) error {
 		_, peer, _ := net.SplitHostPort(s.node.Listen.Peer)
 		_, gossip, _ := net.SplitHostPort(s.node.Listen.Gossip)
 		return fmt.Errorf("%w\nThe node has joined, and serves once all nodes reach each other on the ports %s (TCP) and %s (TCP and UDP).\n"+
-			"The others use the address %s; to change it, set advertise in %s and restart the node", err, peer, gossip, s.node.Advertise, s.configFile())
+			"The others use the address %s; to change it, set advertise in %s, restart the node, and approve its move", err, peer, gossip, s.node.Advertise, s.configFile())
 	}
 	for _, name := range seals {
 		if err := s.await(ctx, s.Wait, func() error { return s.checkSeal(ctx, name) }); err != nil {

@@ -68,7 +68,7 @@ func (s *setup) checkSameAddress() error {
 	if cmp.Or(s.Advertise, s.node.Advertise) == s.node.Advertise {
 		return nil
 	}
-	return fmt.Errorf("the node has the address %s, and nothing was changed; set advertise = %q in %s, and restart the node.\n"+
+	return fmt.Errorf("the node has the address %s, and nothing was changed; set advertise = %q in %s, restart the node, and approve its move.\n"+
 		"Earlier invitations then work with 'CONCLAVE_ADDR=%[2]s conclave login'", s.node.Advertise, s.Advertise, s.configFile())
 }
 

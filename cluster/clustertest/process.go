@@ -38,7 +38,7 @@ type processes struct {
 func (c *Cluster) newProcess(n *Node) *process {
 	p := &process{cluster: c, id: n.ID, address: n.Address, state: n.FSM}
 	_, _ = rand.Read(p.number[:])
-	p.copies = copies.New(p.identify)
+	p.copies = copies.New(func(member string) string { return member }, p.identify)
 	c.processes.mu.Lock()
 	defer c.processes.mu.Unlock()
 	if c.processes.byAddress == nil {
@@ -73,11 +73,11 @@ func (p *process) reaches(other *process) bool {
 	return bothRun && p.cluster.Net.Reaches(p.address, other.address)
 }
 
-func (p *process) identify(_ context.Context, member string) (copies.Process, string, error) {
-	if other := p.cluster.processes.at(member); other != nil && p.reaches(other) {
-		return other.number, other.address, nil
+func (p *process) identify(_ context.Context, _, address string) (copies.Process, error) {
+	if other := p.cluster.processes.at(address); other != nil && p.reaches(other) {
+		return other.number, nil
 	}
-	return copies.Process{}, "", errors.New("no process responds")
+	return copies.Process{}, errors.New("no process responds")
 }
 
 // rejects reports whether a member is removed and Raft no longer counts its vote.
@@ -110,7 +110,7 @@ func (p *process) dialProcess(ctx context.Context, other *process, protocol stri
 	}
 	s := &stream{from: p, to: other}
 	s.outbound, s.inbound = s.connectionWith(other), s.connectionWith(p)
-	s.outbound.AtRecordedAddress = other.address == other.id
+	s.outbound.Dialed = true
 	err := p.copies.Admit(ctx, s.outbound)
 	if err == nil {
 		err = other.copies.Admit(ctx, s.inbound)

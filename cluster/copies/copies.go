@@ -3,11 +3,13 @@
 // A machine and a started copy of it would vote twice, and each would acknowledge entries that the
 // other lacks. So a node talks to one process of each member at a time:
 //
-//  1. The process that responds at the member's recorded address takes precedence.
-//  2. If none responds there, the member may have moved, and the process that connected first stays.
+//  1. If the member has a recorded address, only the process that responds there is admitted.
+//  2. A node that has not applied the member's join knows no address, and admits the process that
+//     connected first. Rule 1 applies as soon as it has the record.
 package copies
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -28,16 +30,19 @@ type Connection struct {
 	// Address is where the process listens, if that is known. Otherwise Origin is the host that the
 	// connection comes from.
 	Address, Origin string
-	// AtRecordedAddress is set if this node opened the connection to the member's recorded address.
-	AtRecordedAddress bool
+	// Dialed is set if this node opened the connection to Address. Otherwise that is only a claim.
+	Dialed bool
 	// Established reports whether the other end still has the connection.
 	Established func() bool
 	// Close must not block.
 	Close func()
 }
 
-// Identify connects to the recorded address of a member, and returns the process that responds.
-type Identify func(ctx context.Context, member string) (p Process, address string, err error)
+// Recorded returns the recorded address of a member, or "".
+type Recorded func(member string) string
+
+// Identify connects to an address, and returns the process of the member that responds there.
+type Identify func(ctx context.Context, member, address string) (Process, error)
 
 // Duplicate is a member of which two processes are running.
 type Duplicate struct {
@@ -46,8 +51,12 @@ type Duplicate struct {
 	Kept, Rejected string
 }
 
+// Move is a member that claims a new address, while nothing responds at its recorded one.
+type Move struct{ Member, From, To string }
+
 // Registry has the connections of one node.
 type Registry struct {
+	recorded Recorded
 	identify Identify
 
 	mu      sync.Mutex
@@ -56,20 +65,24 @@ type Registry struct {
 
 type member struct {
 	// current is the admitted process, and address is where it is.
-	current  Process
-	address  string
-	open     map[*Connection]bool // all with the current process
-	released time.Time
+	current Process
+	address string
+	// verifiedAt is the recorded address at which the current process has responded, or "".
+	verifiedAt string
+	open       map[*Connection]bool // all with the current process
+	released   time.Time
 	// rival is the process that was rejected last.
 	rival rival
 }
 
 type rival struct {
-	process     Process
-	address     string
-	first, last time.Time
+	process         Process
+	address, origin string
+	first, last     time.Time
 	// proven is set if the current process responded while the rival was connected.
 	proven bool
+	// vacant is the recorded address if nothing responded there at the last check.
+	vacant string
 }
 
 const (
@@ -78,50 +91,94 @@ const (
 	rejectFor = time.Second
 	// reportFor outlasts the pauses between the attempts of a rejected process.
 	reportFor = 15 * time.Second
-	// unprovenFor outlasts a connection to a machine that has lost power. The node can return at
-	// another address while that connection seems to be established.
+	// unprovenFor outlasts a connection to a machine that has lost power. The node can return
+	// while that connection seems to be established.
 	unprovenFor = 15 * time.Second
 )
 
 // New returns a registry without connections.
-func New(identify Identify) *Registry {
-	return &Registry{identify: identify, members: map[string]*member{}}
+func New(recorded Recorded, identify Identify) *Registry {
+	return &Registry{recorded: recorded, identify: identify, members: map[string]*member{}}
 }
 
 // Admit registers a connection until Release, or rejects it. It closes the connections of a process
 // that loses its place.
 func (r *Registry) Admit(ctx context.Context, c *Connection) error {
+	recorded := r.addressOf(c.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.member(c.Member)
-	responded := false
 	switch {
-	case c.Process == m.current || inject.Off("recorded-address"):
-	case c.AtRecordedAddress:
-		m.replace(c.Process, c.Address)
+	case recorded == "":
+		return m.admitFirst(c)
+	case c.Dialed && c.Address == recorded:
+		m.verify(c.Process, recorded)
+	case m.isAt(c.Process, recorded):
 	case c.Process == m.rival.process && time.Since(m.rival.last) < rejectFor:
 		m.noteAddress(c)
-		return errDuplicate(c)
+		return m.rejection(c)
 	default:
-		responded = r.checkRecordedAddress(ctx, c.Member, m)
+		responded := r.check(ctx, c.Member, m, recorded)
 		if err := ctx.Err(); err != nil { // the check says nothing
 			return err
 		}
-	}
-	if c.Process != m.current && (responded || m.isConnected()) {
-		m.reject(c, responded)
-		return errDuplicate(c)
-	}
-	m.replace(c.Process, c.Origin)
-	if c.Address != "" {
-		m.address = c.Address
+		if !m.isAt(c.Process, recorded) {
+			m.reject(c, responded)
+			if !responded {
+				m.rival.vacant = recorded
+			}
+			return m.rejection(c)
+		}
 	}
 	m.open[c] = true
 	return nil
 }
 
-func errDuplicate(c *Connection) error {
+func (r *Registry) addressOf(id string) string {
+	if inject.Off("recorded-address") {
+		return ""
+	}
+	return r.recorded(id)
+}
+
+func (m *member) admitFirst(c *Connection) error {
+	if c.Process != m.current && m.isConnected() {
+		m.reject(c, false)
+		return m.rejection(c)
+	}
+	m.replace(c.Process, c.Origin)
+	m.address = cmp.Or(c.Address, m.address)
+	m.open[c] = true
+	return nil
+}
+
+func (m *member) rejection(c *Connection) error {
+	if m.rival.vacant != "" {
+		return fault.New(fault.Denied, "node %s does not respond at its recorded address %s", c.Member, m.rival.vacant)
+	}
 	return fault.New(fault.Denied, "node %s is already running elsewhere: one of the two has a copy of the other's data directory", c.Member)
+}
+
+// Review applies the recorded addresses that have changed since their members were admitted.
+func (r *Registry) Review(ctx context.Context) {
+	r.mu.Lock()
+	ids := slices.Sorted(maps.Keys(r.members))
+	r.mu.Unlock()
+	for _, id := range ids {
+		recorded := r.addressOf(id)
+		r.mu.Lock()
+		if m := r.members[id]; recorded != "" && recorded != m.verifiedAt && len(m.open) > 0 {
+			r.check(ctx, id, m, recorded)
+		}
+		r.mu.Unlock()
+	}
+}
+
+// IsAt reports whether the admitted process of a member has responded at an address.
+func (r *Registry) IsAt(id, address string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.member(id).verifiedAt == address || inject.Off("recorded-address")
 }
 
 func (r *Registry) member(id string) *member {
@@ -131,20 +188,31 @@ func (r *Registry) member(id string) *member {
 	return r.members[id]
 }
 
-// checkRecordedAddress makes the process at the recorded address the current one, and reports
-// whether there is one. It releases the lock while it connects.
-func (r *Registry) checkRecordedAddress(ctx context.Context, id string, m *member) bool {
-	ctx, cancel := context.WithTimeout(ctx, identifyWithin)
+// check makes the process at the recorded address the current one, and reports whether one
+// responds. Otherwise only a process that has responded there before keeps its connections. It
+// releases the lock while it connects.
+func (r *Registry) check(ctx context.Context, id string, m *member, recorded string) bool {
+	soon, cancel := context.WithTimeout(ctx, identifyWithin)
 	defer cancel()
 	r.mu.Unlock()
-	process, address, err := r.identify(ctx, id)
+	process, err := r.identify(soon, id, recorded)
 	r.mu.Lock()
-	if err != nil {
-		return false
+	switch {
+	case err == nil:
+		m.verify(process, recorded)
+	case ctx.Err() == nil && m.verifiedAt != recorded:
+		m.replace(Process{}, "")
 	}
-	m.replace(process, address)
-	m.address = address
-	return true
+	return err == nil
+}
+
+func (m *member) isAt(process Process, recorded string) bool {
+	return process == m.current && recorded == m.verifiedAt
+}
+
+func (m *member) verify(process Process, recorded string) {
+	m.replace(process, recorded)
+	m.address, m.verifiedAt = recorded, recorded
 }
 
 func (m *member) replace(process Process, address string) {
@@ -155,7 +223,7 @@ func (m *member) replace(process Process, address string) {
 		c.Close()
 	}
 	clear(m.open)
-	m.current, m.address = process, address
+	m.current, m.address, m.verifiedAt = process, address, ""
 	if m.rival.process == process {
 		m.rival = rival{}
 	}
@@ -172,10 +240,10 @@ func (m *member) isConnected() bool {
 
 func (m *member) reject(c *Connection, responded bool) {
 	if m.rival.process != c.Process {
-		m.rival = rival{process: c.Process, address: c.Origin, first: time.Now()}
+		m.rival = rival{process: c.Process, origin: c.Origin, first: time.Now()}
 	}
 	m.noteAddress(c)
-	m.rival.last = time.Now()
+	m.rival.last, m.rival.vacant = time.Now(), ""
 	// A process that has just been restarted leaves a closed connection.
 	m.rival.proven = m.rival.proven || responded && c.Established()
 }
@@ -213,9 +281,25 @@ func (r *Registry) Duplicates() (all []Duplicate) {
 	for _, id := range slices.Sorted(maps.Keys(r.members)) {
 		m := r.members[id]
 		certain := m.rival.proven || m.rival.last.Sub(m.rival.first) > unprovenFor
-		if certain && time.Since(m.rival.last) < reportFor {
-			all = append(all, Duplicate{Member: id, Kept: m.address, Rejected: m.rival.address})
+		if certain && m.rival.isRecent() && m.rival.vacant == "" {
+			all = append(all, Duplicate{Member: id, Kept: m.address, Rejected: cmp.Or(m.rival.address, m.rival.origin)})
 		}
 	}
 	return all
 }
+
+// Moves returns the members that have recently claimed a new address, in order.
+func (r *Registry) Moves() (all []Move) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(r.members)) {
+		v := r.members[id].rival
+		isElsewhere := v.address != "" && v.address != v.vacant
+		if v.vacant != "" && isElsewhere && v.isRecent() {
+			all = append(all, Move{Member: id, From: v.vacant, To: v.address})
+		}
+	}
+	return all
+}
+
+func (v rival) isRecent() bool { return time.Since(v.last) < reportFor }

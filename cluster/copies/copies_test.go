@@ -14,18 +14,19 @@ import (
 // member is the processes of one member, as one node sees them.
 type member struct {
 	*copies.Registry
-	// recorded is the process at the recorded address, or 0.
+	// address is the recorded one, and recorded is the process there, or 0.
+	address  string
 	recorded byte
 	open     map[byte]bool
 }
 
 func newMember() *member {
-	m := &member{open: map[byte]bool{}}
-	m.Registry = copies.New(func(context.Context, string) (copies.Process, string, error) {
+	m := &member{address: "recorded", open: map[byte]bool{}}
+	m.Registry = copies.New(func(string) string { return m.address }, func(context.Context, string, string) (copies.Process, error) {
 		if m.recorded == 0 {
-			return copies.Process{}, "", errors.New("connection refused")
+			return copies.Process{}, errors.New("connection refused")
 		}
-		return copies.Process{m.recorded}, "recorded", nil
+		return copies.Process{m.recorded}, nil
 	})
 	return m
 }
@@ -67,10 +68,43 @@ func TestRestartedNodeReplacesItsConnections(t *testing.T) {
 	}
 }
 
-func TestFirstProcessStaysIfNoneIsAtTheRecordedAddress(t *testing.T) {
+// While a node was down, any process with its disk took its place.
+func TestNoClaimReplacesTheRecordedAddress(t *testing.T) {
+	t.Parallel()
+	for claim, want := range map[string][]copies.Move{"": nil, "recorded": nil, "new": {{Member: "n3.1", From: "recorded", To: "new"}}} {
+		m := newMember()
+		if m.Admit(t.Context(), &copies.Connection{Member: "n3.1", Process: copies.Process{1}, Address: claim}) == nil {
+			t.Errorf("a process that claims the address %q is admitted", claim)
+		}
+		if got := m.Moves(); !slices.Equal(got, want) || len(m.Duplicates()) > 0 {
+			t.Errorf("after the claim %q, the moves are %v and the duplicates %v", claim, got, m.Duplicates())
+		}
+	}
+}
+
+func TestNewRecordAppliesToOpenConnections(t *testing.T) {
+	t.Parallel()
+	for _, before := range []string{"", "former"} {
+		for _, responding := range []byte{0, 1, 2} {
+			m := newMember()
+			m.address, m.recorded = before, 1
+			if !m.connects(1, "first") {
+				t.Fatal("the first process is rejected")
+			}
+			m.address, m.recorded = "recorded", responding
+			m.Review(t.Context())
+			if m.open[1] != (responding == 1) || m.IsAt("n3.1", "recorded") != (responding != 0) {
+				t.Errorf("the record was %q, process %d responds, and the connection of the first is open: %t", before, responding, m.open[1])
+			}
+		}
+	}
+}
+
+func TestFirstProcessStaysWithoutARecord(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember()
+		m.address = ""
 		if !m.connects(1, "first") || m.connects(2, "second") {
 			t.Fatal("the second process takes precedence")
 		}

@@ -98,7 +98,7 @@ func New(t testing.TB, o Options) *Stage {
 		node, peers = o.Wrap(s.Node)
 	}
 	s.Core = core.New(core.Config{
-		ID: "n1", Incarnation: 1, FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
+		ID: "n1", Incarnation: 1, PeerAddress: "h:1", FSM: s.Node.FSM, Audit: s.AuditLog, Peers: peers, Logger: slog.New(slog.NewTextHandler(serverLog{s}, nil)),
 		Engines: append([]engine.Engine{kv.Engine(), kv1.Engine()}, o.Engines...), Methods: o.Methods,
 		AdoptFormat: func(uint32) error { return nil }, Full: o.Full, Sinks: o.Sinks, Seals: o.Seals,
 		Features: func(services *core.Services) core.Features {

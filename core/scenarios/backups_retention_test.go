@@ -114,30 +114,13 @@ func TestScheduleChangeKeepsSnapshots(t *testing.T) {
 	}
 }
 
-// rekeyAll replaces the key shares without verification, and returns the new ones.
-func rekeyAll(s *scenario.Stage, old [][]byte) (shares [][]byte) {
-	s.Helper()
-	id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 3, SecretThreshold: 2})
-	if _, err := s.AgreeToRekey(old[0], id); err != nil {
-		s.Fatal(err)
-	}
-	made, err := s.AgreeToRekey(old[1], id)
-	if err != nil {
-		s.Fatal(err)
-	}
-	for _, share := range made.Keys {
-		shares = append(shares, []byte(share))
-	}
-	return shares
-}
-
 // After a rekey, every snapshot needed the replaced shares until the next interval.
 func TestRekeyMakesSnapshotDue(t *testing.T) {
 	t.Parallel()
 	s, directory := scenario.New(t).Unseal(), t.TempDir()
 	scheduleEvery(s, "24h", 3, directory)
 	backUp(s, 0)
-	shares := rekeyAll(s, s.Init.Shares)
+	shares := s.Rekey(s.Init.Shares)
 	snapshot, err := os.ReadFile(directory + "/" + backUp(s, time.Second)[0])
 	if err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func TestRekey(t *testing.T) {
 	s.Run()
 	s.Must(engine.Write, "secret/data/app", scenario.Put("app", "before"))
 	old := s.Init.Shares
-	id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 4, SecretThreshold: 3, RequireVerification: true})
+	id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 4, SecretThreshold: 3})
 	if _, err := s.AgreeToRekey(old[0], id); err != nil {
 		t.Fatal(fault.Detail(err))
 	}
@@ -151,7 +151,7 @@ func TestCeremoniesRefuse(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	old := s.Init.Shares
 	first := s.StartRekey(&conclavev1.StartRekeyRequest{})
-	if _, err := s.Do(s.Request(engine.Write, "sys/rekey/init", new(conclavev1.StartRekeyRequest))); !fault.Is(err, fault.Precondition) {
+	if _, err := s.Do(s.Request(engine.Write, "sys/rekey/init", &conclavev1.StartRekeyRequest{RequireVerification: true})); !fault.Is(err, fault.Precondition) {
 		t.Errorf("two at a time: %v", err)
 	}
 	if _, err := s.AgreeToRekey(old[0], first); err != nil {
@@ -246,6 +246,7 @@ func TestFormerHoldersGetNoRootToken(t *testing.T) {
 			t.Fatal(fault.Detail(err))
 		}
 	}
+	s.VerifyRekey(made)
 	if out, err := s.SubmitShare("sys/generate-root/update", old[1], root); !fault.Is(err, fault.Invalid) {
 		t.Errorf("the share of a former holder: %v, %v", out, err)
 	}
@@ -291,16 +292,7 @@ func TestRekeyOfANamespace(t *testing.T) {
 			t.Fatal(fault.Detail(err))
 		}
 	}
-	s.Namespace = ""
-	// The response with the new share may have been lost.
-	_, err := s.Do(s.Request(engine.Write, "sys/namespaces-seal/team", &conclavev1.EndNamespaceRequest{Force: true}))
-	if !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), "rekey verify --namespace") {
-		t.Fatalf("sealing before the new share is confirmed: %v", err)
-	}
-	s.Namespace = "team"
-	if _, err := s.SubmitShare("sys/rekey/verify", []byte(made.Keys[0]), "generation-2"); err != nil {
-		t.Fatal(err)
-	}
+	s.VerifyRekey(made)
 	s.Namespace = ""
 	s.SealNamespace("team")
 	if _, err := s.UnsealNamespace("team", shares[0]); !fault.Is(err, fault.Invalid) {

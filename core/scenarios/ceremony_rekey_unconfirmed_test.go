@@ -83,7 +83,7 @@ func TestThresholdOfNewSharesConfirmsARekey(t *testing.T) {
 			give(s, "sys/generate-root/update", s.Op(engine.Write, "sys/generate-root/attempt", "")["nonce"].(string), shares)
 		},
 		"a verified rekey": func(s *scenario.Stage, shares [][]byte) {
-			give(s, "sys/rekey/update", s.StartRekey(&conclavev1.StartRekeyRequest{RequireVerification: true}), shares)
+			give(s, "sys/rekey/update", s.StartRekey(&conclavev1.StartRekeyRequest{}), shares)
 			s.Op(engine.Delete, "sys/rekey/init", "")
 		},
 		"unseal": func(s *scenario.Stage, shares [][]byte) {
@@ -95,7 +95,7 @@ func TestThresholdOfNewSharesConfirmsARekey(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := setUpAlarming(t)
-			shares := s.Rekey(s.Init.Shares)
+			shares := rekeyUnverified(s, s.Init.Shares)
 			hasShares(s, 2, 1)
 			show(s, shares)
 			hasShares(s, 2, 2)
@@ -110,7 +110,7 @@ func TestReplacedSharesOnlyAuthorizeARekey(t *testing.T) {
 	t.Parallel()
 	s := setUpAlarming(t)
 	first := s.Init.Shares
-	second := s.Rekey(first)
+	second := rekeyUnverified(s, first)
 	_, began := s.Do(s.Request(engine.Write, "sys/generate-root/holder", &conclavev1.StartRootRequest{Key: string(first[0])}))
 	_, agreed := s.SubmitShare("sys/generate-root/update", first[0], s.Op(engine.Write, "sys/generate-root/attempt", "")["nonce"].(string))
 	_, verified := s.SubmitShare("sys/rekey/verify", first[0], "generation-2")
@@ -128,12 +128,12 @@ func TestReplacedSharesOnlyAuthorizeARekey(t *testing.T) {
 	}
 	s.Op(engine.Delete, "sys/rekey/init", "")
 
-	third := s.Rekey(first)
+	third := rekeyUnverified(s, first)
 	hasShares(s, 3, 1)
 	if mayRekey(s, second[0]) {
 		t.Error("a share that was never confirmed authorizes a rekey after it was replaced")
 	}
-	s.Rekey(third)
+	rekeyUnverified(s, third)
 	hasShares(s, 4, 3)
 	if mayRekey(s, first[0]) {
 		t.Error("a share of the first generation authorizes a rekey after the third was shown")
@@ -144,8 +144,8 @@ func TestVerifiedRekeyByReplacedShares(t *testing.T) {
 	t.Parallel()
 	for _, foundMeanwhile := range []bool{false, true} {
 		s := setUpAlarming(t)
-		lost := s.Rekey(s.Init.Shares)
-		id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 1, SecretThreshold: 1, RequireVerification: true})
+		lost := rekeyUnverified(s, s.Init.Shares)
+		id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 1, SecretThreshold: 1})
 		_, _ = s.AgreeToRekey(s.Init.Shares[0], id)
 		made, err := s.AgreeToRekey(s.Init.Shares[1], id)
 		if err != nil {

@@ -16,14 +16,11 @@ import (
 func TestVerdictsOfAnUnconfirmedRekey(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
-	status := s.Must(engine.Write, "sys/rekey/init", &conclavev1.StartRekeyRequest{SecretShares: 3, SecretThreshold: 3}).(*conclavev1.RekeyStatus)
-	for _, share := range s.Init.Shares[:2] {
-		status = s.Must(engine.Write, "sys/rekey/update", &conclavev1.CeremonyShare{Key: string(share), Nonce: status.Nonce}).(*conclavev1.RekeyStatus)
-	}
+	share := string(rekeyUnverified(s, s.Init.Shares)[1])
 	for _, holder := range []struct{ name, share, verdict string }{
-		{"new", status.Keys[1], "key share 2 of generation 2 is active: keep it"},
+		{"new", share, "key share 2 of generation 2 is active: keep it"},
 		{"old", string(s.Init.Shares[0]), "keep it, because it can authorize another rekey"},
-		{"mistyped", status.Keys[1][:len(status.Keys[1])-1], "share"},
+		{"mistyped", share[:len(share)-1], "share"},
 	} {
 		for _, path := range []string{"sys/rekey/verify", "sys/rekey/update", "sys/generate-root/update"} {
 			_, err := s.Do(s.Request(engine.Write, path, &conclavev1.CeremonyShare{Key: holder.share, Nonce: "other"}))
@@ -38,8 +35,8 @@ func TestVerdictsOfAnUnconfirmedRekey(t *testing.T) {
 func TestCancelWarnsOnlyWithoutACeremony(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
-	for _, path := range []string{"sys/rekey/init", "sys/generate-root/attempt"} {
-		s.JSON(engine.Write, path, "{}")
+	for path, input := range map[string]string{"sys/rekey/init": `{"require_verification": true}`, "sys/generate-root/attempt": "{}"} {
+		s.JSON(engine.Write, path, input)
 		for _, want := range [][]string{nil, {phrase.NothingToCancel}} {
 			results, _, err := s.Core.Do(t.Context(), s.Request(engine.Delete, path, new(conclavev1.Nothing)))
 			if err != nil || !slices.Equal(results[0].Warnings, want) {

@@ -70,7 +70,7 @@ func TestNamespaceIsOpenedByItsHolders(t *testing.T) {
 }
 
 // Shares exist only in the answer that hands them out, and nobody knows whether it has arrived. So
-// whoever asks for that confirms them, before a seal can depend on them.
+// the caller confirms them, before a seal can depend on them.
 func TestSharesCountOnceTheyAreConfirmed(t *testing.T) {
 	t.Parallel()
 	s := scenario.New(t).Unseal()
@@ -88,7 +88,7 @@ func TestSharesCountOnceTheyAreConfirmed(t *testing.T) {
 	var made [2]*conclavev1.NamespaceShares
 	for i := range made { // the first answer was lost
 		var err error
-		if made[i], err = share(&conclavev1.ShareNamespaceRequest{Shares: 3, Threshold: 2, RequireConfirmation: true}); err != nil {
+		if made[i], err = share(&conclavev1.ShareNamespaceRequest{Shares: 3, Threshold: 2}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Do(s.Request(engine.Write, "sys/namespaces-seal/team", new(conclavev1.EndNamespaceRequest))); !fault.Is(err, fault.Precondition) {
@@ -103,7 +103,7 @@ func TestSharesCountOnceTheyAreConfirmed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := share(&conclavev1.ShareNamespaceRequest{RequireConfirmation: true}); !fault.Is(err, fault.AlreadyExists) {
+	if _, err := share(new(conclavev1.ShareNamespaceRequest)); !fault.Is(err, fault.AlreadyExists) {
 		t.Errorf("confirmed shares are replaced: %v", err)
 	}
 	s.SealNamespace("team")

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/coretest"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/secret"
@@ -112,6 +113,12 @@ func agree(s *coretest.Stage, path string, nonce any) (out map[string]any) {
 		out = s.JSON(engine.Write, path, fmt.Sprintf(`{"key":%q,"nonce":%q}`, share, nonce))
 	}
 	return out
+}
+
+func rekey(s *coretest.Stage) {
+	started := s.JSON(engine.Write, "sys/rekey/init", `{"secret_shares": 1, "secret_threshold": 1, "require_verification": true}`)
+	made := agree(s, "sys/rekey/update", started["nonce"])
+	s.JSON(engine.Write, "sys/rekey/verify", fmt.Sprintf(`{"key":%q,"nonce":%q}`, made["keys"].([]any)[0], made["verification_nonce"]))
 }
 
 func add(s *coretest.Stage) {
@@ -252,7 +259,7 @@ func TestShutdownAfterAnOrderLeavesNoFiles(t *testing.T) {
 // The node stops as soon as the rekey has committed, before any check could write a file.
 func TestRekeyWritesTheFileFirst(t *testing.T) {
 	withSeal(t, func(t *testing.T, s *coretest.Stage, w *sealsWorld, stop func()) {
-		agree(s, "sys/rekey/update", s.JSON(engine.Write, "sys/rekey/init", `{}`)["nonce"])
+		rekey(s)
 		stop()
 		if len(w.files()) != 2 {
 			t.Fatalf("the files are %v", w.files())
@@ -260,6 +267,31 @@ func TestRekeyWritesTheFileFirst(t *testing.T) {
 		runCore(s)
 		if w.after(2*time.Second, ""); s.Core.Sealed() || len(w.files()) != 1 || !strings.Contains(w.files()[0], "kms.2.") {
 			t.Errorf("sealed: %v, the files are %v", s.Core.Sealed(), w.files())
+		}
+	})
+}
+
+// A copy of a single node's disk elected itself at any address, and its seal unsealed it.
+func TestSealDoesNotUnsealAMovedNode(t *testing.T) {
+	withSeal(t, func(t *testing.T, s *coretest.Stage, w *sealsWorld, stop func()) {
+		stop()
+		record, _ := member.Record(w.FSM.State(), "n1.1")
+		own := record.PeerAddress
+		record.PeerAddress = "127.0.0.2:8211"
+		elsewhere, err := proto.Marshal(record)
+		if err == nil {
+			_, err = w.Propose(t.Context(), fsm.Txn{Changes: []fsm.Change{{Name: fsm.Open(state.OpenMembers + "n1"), Value: elsewhere}}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		runCore(s)
+		if w.after(time.Minute, ""); !s.Core.Sealed() {
+			t.Fatal("the seal has unsealed the node")
+		}
+		s.Unseal()
+		if record, _ = member.Record(w.FSM.State(), "n1.1"); record.PeerAddress != own || s.Core.Sealed() {
+			t.Errorf("after the key shares, the recorded address is %s", record.PeerAddress)
 		}
 	})
 }
@@ -274,7 +306,7 @@ func TestOpenAreaApprovesNoSeal(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.after(time.Minute, "")
-		agree(s, "sys/rekey/update", s.JSON(engine.Write, "sys/rekey/init", `{}`)["nonce"])
+		rekey(s)
 		if w.after(time.Minute, ""); len(w.files()) > 0 {
 			t.Errorf("a seal without consent has the files %v", w.files())
 		}

@@ -204,6 +204,7 @@ func TestSnapshotsFromBeforeARekey(t *testing.T) {
 	if err != nil {
 		t.Fatal(fault.Detail(err))
 	}
+	s.VerifyRekey(made)
 	current := s.Snapshot()
 	for generation, file := range [][]byte{old, current} {
 		if out := s.MustRestore(&snapshot.Request{Verify: true}, file); !out.Own || out.RetiredKeys != (generation == 0) || out.Generation != uint32(generation+1) {

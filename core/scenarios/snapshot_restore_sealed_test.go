@@ -85,7 +85,7 @@ func TestRestoredKeySharesCanBeReplaced(t *testing.T) {
 	shares := old.NamespaceShares("team")
 	s := old.Successor("second")
 	team := s.In("team")
-	id := team.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 2, SecretThreshold: 2, RequireVerification: true})
+	id := team.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 2, SecretThreshold: 2})
 	_, _ = team.AgreeToRekey([]byte(shares[0]), id)
 	made, err := team.AgreeToRekey([]byte(shares[1]), id)
 	if err != nil {

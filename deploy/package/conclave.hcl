@@ -12,7 +12,7 @@ data_dir = "/var/lib/conclave"
 # What else clients call this node, such as the name of a load balancer. Its certificate then has these host names and addresses, too.
 # names = ["vault.example.com"]
 
-# Where other nodes are. Needed only if all nodes got new addresses while the cluster was down; otherwise they find each other.
+# Where other nodes are. Needed only if all nodes got new addresses while the cluster was down.
 # peers = ["10.0.0.2", "10.0.0.3"]
 
 # Labels that keep the voters spread.

@@ -3,6 +3,7 @@
 package attacks
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -62,9 +63,13 @@ func (w *world) traitor(node string) *impostor {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	in := &conclavev1.JoinRequest{
 		Secret: w.joinToken(node).Secret, NodeId: node,
-		PeerAddress: "127.0.0.1:1", ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
+		PeerAddress: listener.Addr().String(), ApiAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
 		Format: member.NewestFormat,
 	}
 	if in.CertificateRequest, err = ca.Request(key); err != nil {
@@ -79,7 +84,12 @@ func (w *world) traitor(node string) *impostor {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return w.impostor(w.t, authority, keyPair(w.t, ca.EncodeCertificates(r.Certificate), text.Expose()))
+	p := w.impostor(w.t, authority, keyPair(w.t, ca.EncodeCertificates(r.Certificate), text.Expose()))
+	p.net.Listener, p.net.Counts = listener, func() uint64 { return 0 }
+	ctx, stop := context.WithCancel(context.Background())
+	w.t.Cleanup(stop)
+	go func() { _ = p.net.Run(ctx) }() // the nodes admit it only if it responds at its address
+	return p
 }
 
 func (g *target) impostor(t testing.TB, authority *x509.Certificate, certificate *tls.Certificate) *impostor {

@@ -51,7 +51,9 @@ func TestSharesOfATenant(t *testing.T) {
 		wants(t, "nobody at "+path, err, client.ErrUnauthenticated, "")
 	}
 	var shares []string
-	for _, share := range do(0, operator, "sys/namespaces-shares/team", map[string]any{"shares": 3, "threshold": 2})["shares"].([]any) {
+	made := do(0, operator, "sys/namespaces-shares/team", map[string]any{"shares": 3, "threshold": 2})
+	do(0, operator, "sys/namespaces-shares/team", map[string]any{"confirmation": made["confirmation"]})
+	for _, share := range made["shares"].([]any) {
 		shares = append(shares, share.(string))
 	}
 	do(1, operator, "sys/namespaces-seal/team", nil)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testnet"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 	"github.com/conclave-secrets/conclave/internal/upgrade"
 )
@@ -62,7 +63,8 @@ func TestDataOfTheRelease(t *testing.T) {
 var replayed = []correction{
 	// The build with a clock also has engines that only tests use.
 	{request: regexp.MustCompile(`sys/plugins/catalog`), field: regexp.MustCompile(`^data\.`), grown: true},
-	// The node has another address, and so a new certificate, which reorders the expirations.
+	// The node has another address or name, and so a new certificate, which reorders the
+	// expirations.
 	{request: regexp.MustCompile(`^in \S+ GET identity/oidc/\.well-known/openid-configuration$`), field: regexp.MustCompile(`^(issuer|jwks_uri)$`)},
 	{request: regexp.MustCompile(`^GET sys/expirations$`), field: regexp.MustCompile(`^data\.expirations\.\d`)},
 	// A node deletes the former version of this rotated variable, as 0.5.0 does. uses.txt checks
@@ -73,7 +75,17 @@ var replayed = []correction{
 
 func testDirectory(t *testing.T, r release) {
 	f := r.load(t)
-	c := harness.New(t, harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}})
+	o := harness.Options{Nodes: 1, Build: harness.Build{Instrumented: true}}
+	if r.systems { // a seal does not unseal a node that has moved
+		testwait.Within(t, 10*time.Minute, func() error {
+			if !testnet.Claim(networkOf(f.Address)) {
+				return fmt.Errorf("another test has the address %s", f.Address)
+			}
+			return nil
+		})
+		o.Configure = inNetwork(t, networkOf(f.Address))
+	}
+	c := harness.New(t, o)
 	n := c.Nodes[0]
 	n.Stop()
 	unpack(t, f.Data, n.Dir)

@@ -103,19 +103,26 @@ func (sc scene) record(t *testing.T) {
 func (sc scene) start(t *testing.T, b harness.Build) *site {
 	host := sc.network + ".254"
 	(&services{t: t, host: host}).listen(webPort) // a concurrent run of the test waits here
-	c := harness.New(t, harness.Options{Nodes: sc.nodes, Build: b, Configure: func(n *harness.Node) {
-		reserved := n.Address[:strings.LastIndex(n.Address, ".")]
-		n.Address = strings.Replace(n.Address, reserved, sc.network, 1)
-		config := strings.ReplaceAll(readFile(t, n.ConfigFile()), `"`+reserved, `"`+sc.network)
-		if err := os.WriteFile(n.ConfigFile(), []byte(config), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}})
+	c := harness.New(t, harness.Options{Nodes: sc.nodes, Build: b, Configure: inNetwork(t, sc.network)})
 	if err := os.MkdirAll(c.Home(), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return newSceneSite(t, c, host)
 }
+
+// inNetwork gives nodes the addresses that a fixture has on record.
+func inNetwork(t *testing.T, network string) func(*harness.Node) {
+	return func(n *harness.Node) {
+		reserved := networkOf(n.Address)
+		n.Address = strings.Replace(n.Address, reserved, network, 1)
+		config := strings.ReplaceAll(readFile(t, n.ConfigFile()), `"`+reserved, `"`+network)
+		if err := os.WriteFile(n.ConfigFile(), []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func networkOf(address string) string { return address[:strings.LastIndex(address, ".")] }
 
 // newSceneSite returns a site whose scripts start their own services at a host.
 func newSceneSite(t *testing.T, c *harness.Cluster, host string) *site {

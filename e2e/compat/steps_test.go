@@ -82,3 +82,32 @@ func TestAnOperatorAcceptsTheUpgradeSteps(t *testing.T) {
 	n.AwaitReady()
 	expect("postinst configure", "systemctl try-restart conclave.service")
 }
+
+// The new shares of a rekey without verification may be lost, and a restart would need them.
+func TestUnverifiedRekeyFailsTheUpgradeCheck(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1, Build: harness.Build{Commit: harness.NewestRelease}})
+	env := append(c.Environment(), "PATH="+filepath.Dir(harness.Binary(t, harness.Build{}))+":"+os.Getenv("PATH"), "SHARES="+strings.Join(c.Shares, " "))
+	run := func(line string) string {
+		t.Helper()
+		out, err := shell(t, c.Dir, env, line)
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", line, err, out)
+		}
+		return out
+	}
+	run(`conclave namespace create eu && conclave namespace shares eu --shares 1 --threshold 1 --out old-eu && mkdir old- && printf '%s\n' $SHARES > old-/share-1`)
+	for _, namespace := range []string{"", "eu"} {
+		in := "export CONCLAVE_NAMESPACE=" + namespace + "; "
+		run(in + "conclave write sys/rekey/init secret_shares=1 secret_threshold=1")
+		run(in + "conclave operator share submit rekey --out new-$CONCLAVE_NAMESPACE < old-$CONCLAVE_NAMESPACE/share-1")
+		if out := run("! conclave operator upgrade-check --accept-upgrade-steps"); !strings.Contains(out, "key shares") {
+			t.Errorf("in the namespace %q, the check does not name the key shares:\n%s", namespace, out)
+		}
+		run(in + "conclave operator rekey verify < new-$CONCLAVE_NAMESPACE/share-1")
+		testwait.Eventually(t, func() error {
+			_, err := shell(t, c.Dir, env, "conclave operator upgrade-check --accept-upgrade-steps")
+			return err
+		})
+	}
+}

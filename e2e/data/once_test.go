@@ -129,7 +129,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	namespace lock, namespace show, namespace seal, namespace unlock, namespace unseal, namespace verify-receipt, operator ca finish,
 	operator ca rotate, operator ca status, operator cert list, operator cert revoke, operator confirm,
 	operator generate-root start, operator init, operator join, operator members,
-	operator prefer, operator recover, operator rekey start, operator rekey verify,
+	operator approve-move, operator prefer, operator recover, operator rekey start, operator rekey verify,
 	operator remove, operator restart-grant, operator role, operator rotate, operator seal, operator set-time-back, operator confirm-time, operator share verify,
 	operator snapshot export, operator snapshot fetch, operator snapshot list, operator snapshot rehearse, operator snapshot restore, operator snapshot save, operator snapshot schedule delete,
 	operator snapshot schedule set, operator snapshot schedule show, operator snapshot verify, operator status, operator transfer,

@@ -46,8 +46,12 @@ func TestNamespacesNeedTheirOwnShares(t *testing.T) {
 		root.In(path).Must(t, "write", "sys/mounts/kv", fields{"type": "kv-v2"})
 		root.In(path).Must(t, "write", "kv/data/a", fields{"data": fields{"value": "in " + path + "."}})
 		if name != "plain" && name != "inner" {
-			var made struct{ Shares []string }
+			var made struct {
+				Shares       []string
+				Confirmation string
+			}
 			root.In(parent).Must(t, "write", "sys/namespaces-shares/"+name, fields{"shares": 2, "threshold": 2}, &made)
+			root.In(parent).Must(t, "write", "sys/namespaces-shares/"+name, fields{"confirmation": made.Confirmation})
 			shares[name] = made.Shares
 		}
 	}

@@ -101,11 +101,13 @@ func (s *local) restart() {
 
 func (s *site) rekey() {
 	s.t.Helper()
-	out := s.agree("sys/rekey/update", s.must("write", "sys/rekey/init", fields{"secret_shares": 3, "secret_threshold": 2}).text("nonce"))
+	started := s.must("write", "sys/rekey/init", fields{"secret_shares": 3, "secret_threshold": 2, "require_verification": true})
+	out := s.agree("sys/rekey/update", started.text("nonce"))
 	s.shares = nil
 	for _, key := range out["keys"].([]any) {
 		s.shares = append(s.shares, key.(string))
 	}
+	s.agree("sys/rekey/verify", out.text("verification_nonce"))
 }
 
 func (s *site) token(path string, in fields) string {
@@ -324,7 +326,9 @@ func TestDestroyedKeysLeaveTheFollower(t *testing.T) {
 		in(a, name).must("write", "sys/mounts/secret", fields{"type": "kv-v2"})
 		in(a, name).put("x", name)
 	}
-	shares := a.must("write", "sys/namespaces-shares/sealed", fields{"shares": 1, "threshold": 1})["shares"].([]any)
+	made := a.must("write", "sys/namespaces-shares/sealed", fields{"shares": 1, "threshold": 1})
+	a.must("write", "sys/namespaces-shares/sealed", fields{"confirmation": made.text("confirmation")})
+	shares := made["shares"].([]any)
 	b.catchesUp()
 	before := b.namespaceKeys()
 	a.must("write", "sys/namespaces-seal/sealed", nil)

@@ -209,6 +209,7 @@ func TestMovedNodeWithAnOldDisk(t *testing.T) {
 	for range 2 {
 		w.run(`conclave server --config "$DIR/n3.hcl" 2>> "$DIR/n3.log" &`)
 		w.adoptNodes()
+		w.succeeds("conclave operator approve-move n3 " + net.JoinHostPort(address, portOf(n.Peer())))
 		eventually(t, func() error {
 			c, err := tls.Dial("tcp", net.JoinHostPort(address, portOf(n.API())), &tls.Config{RootCAs: roots, NextProtos: []string{"h2"}})
 			if err != nil {

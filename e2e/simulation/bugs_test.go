@@ -52,6 +52,14 @@ func TestEachCheckerCanFail(t *testing.T) {
 	})
 }
 
+func TestMovesAndRekeys(t *testing.T) {
+	runScripts(t, []script{
+		{"copies", "recorded-address", "move"},
+		{"moves", "address-proof", "move"},
+		{"lost rekey responses", "rekey-verification", "G8"},
+	})
+}
+
 func TestKnownFaults(t *testing.T) {
 	runScripts(t, []script{
 		{"removed leader", "sealed-successor", "progress"},

@@ -118,10 +118,11 @@ var always, sometimes = map[string]string{
 }, map[string]string{
 	"fault": "kill,power loss,restart,kill of all nodes,power loss of all nodes,partition,one-way partition,broken link,delay,clock jump," +
 		"stalled disk,slow disk,failing disk,full disk,damaged sector,broken follower link,hanging issuer,lost issuer responses," +
-		"reverted disk,reverted quorum,outdated member,join,removal",
+		"reverted disk,reverted quorum,outdated member,join,removal,copied disk,lost rekey response",
 	"work": "lease,revocation,lease revocation,rotation,canceled rotation,turn,rollout,rekey,canceled rekey,seal,key rotation,order,restore," +
-		"failover,forced promotion,transfer of leadership,upgrade,early upgrade,upgrade of a stopped cluster",
-	"check": "G3,G4,G7,G8,G9,progress under faults",
+		"failover,forced promotion,transfer of leadership,upgrade,early upgrade,upgrade of a stopped cluster," +
+		"approved move,move by key shares,move of all nodes",
+	"check": "G3,G4,G7,G8,G9,move,progress under faults",
 	"total": "installed snapshots",
 	"state": "interrupted unsent vote,uncommitted configuration at an election,demoted candidate,interrupted snapshot installation," +
 		"truncated tail,torn journal record,journal wrap,power loss during replay,ENOSPC recovered,Raft restart after a transfer," +

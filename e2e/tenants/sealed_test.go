@@ -95,8 +95,12 @@ func TestSealedNamespaceOpensForItsHoldersAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var holders struct{ Shares []string }
+	var holders struct {
+		Shares       []string
+		Confirmation string
+	}
 	s.must(0, "sys/namespaces-shares/team", map[string]int{"shares": 3, "threshold": 2}, &holders)
+	s.must(0, "sys/namespaces-shares/team", map[string]string{"confirmation": holders.Confirmation}, nil)
 
 	s.must(1, "sys/namespaces-seal/team", nil, nil)
 	s.sealed("right after")

@@ -2,6 +2,7 @@
 package alarmid
 
 import (
+	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -12,9 +13,12 @@ const (
 	LeaderSealed = "leader-sealed"
 	// LeaderUnreachable is reported by a node that cannot read the leader's alarms.
 	LeaderUnreachable = "leader-unreachable"
+	// Move is the kind of the alarms about a node at an address that is not approved. That node
+	// reports it without a subject.
+	Move = "move"
 	// Pairing reports that a follower cluster was paired recently.
 	Pairing = "pairing"
-	// Rekey reports that the new key shares of a rekey are not verified.
+	// Rekey reports that an earlier release has replaced the key shares without verification.
 	Rekey = "rekey"
 	// SharesUnverified reports that a cluster with seals has not seen its key shares for too long.
 	SharesUnverified = "shares-unverified"
@@ -36,6 +40,11 @@ func Kind(id string) string {
 	}
 	kind, _, _ := strings.Cut(id, "/")
 	return kind
+}
+
+// Has reports whether a status has the alarm with an ID.
+func Has(status *conclavev1.StatusResponse, id string) bool {
+	return slices.ContainsFunc(status.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return a.Id == id })
 }
 
 // SealedLeader returns the alarm of an unsealed node whose leader is sealed.

@@ -20,6 +20,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/socket"
 	"github.com/conclave-secrets/conclave/server"
 )
@@ -191,6 +192,11 @@ func (c *Cluster) open(ctx context.Context, o Options, api []string) error {
 		return err
 	}
 	defer func() { _ = operator.Close() }()
+	if !fresh {
+		if err := c.approveMoves(ctx, api); err != nil {
+			return err
+		}
+	}
 	if err := unseal(ctx, operator.Sys(), k.Shares); err != nil {
 		return err
 	}
@@ -256,6 +262,41 @@ func dial(ctx context.Context, dir string) (conclavev1.SetupClient, func(), erro
 		return nil, nil, err
 	}
 	return conclavev1.NewSetupClient(conn), func() { _ = conn.Close() }, nil
+}
+
+// approveMoves submits the key shares to each node that has other ports or another host than in the
+// last run. It returns when those nodes are unsealed.
+func (c *Cluster) approveMoves(ctx context.Context, api []string) error {
+	all, ctx := errgroup.WithContext(ctx)
+	for _, address := range api {
+		all.Go(func() error {
+			config := c.Config
+			config.Addresses = []string{address}
+			node, err := client.New(config)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = node.Close() }()
+			return c.approveMove(ctx, node.Sys())
+		})
+	}
+	return all.Wait()
+}
+
+func (c *Cluster) approveMove(ctx context.Context, sys conclavev1.SysClient) error {
+	status, err := sys.Status(ctx, new(conclavev1.StatusRequest))
+	if err != nil || !alarmid.Has(status, alarmid.Move) {
+		return err
+	}
+	for _, share := range c.Shares[:status.Threshold] {
+		if _, err := sys.Unseal(ctx, &conclavev1.UnsealRequest{Share: share}); err != nil {
+			return err
+		}
+	}
+	return until(ctx, func() bool {
+		status, err := sys.Status(ctx, new(conclavev1.StatusRequest))
+		return err == nil && !status.Sealed
+	})
 }
 
 func unseal(ctx context.Context, sys conclavev1.SysClient, shares [][]byte) error {

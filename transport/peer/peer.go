@@ -45,6 +45,9 @@ type Server struct {
 	Allowed  mtls.Check
 	Fitness  func(server string) fitness.Verdict
 	Logger   *slog.Logger
+	// AtRecordedAddress reports whether a member's process has responded at the address in the
+	// state.
+	AtRecordedAddress func(server string) bool
 	// Log tells how far the log of this node goes.
 	Log func() (cluster.Position, error)
 }
@@ -113,6 +116,9 @@ func (s *Server) Handover(ctx context.Context, in *peerv1.HandoverRequest) (*pee
 	node, err := s.servingCaller(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if !s.AtRecordedAddress(member.ServerID(node.Name, node.Incarnation)) {
+		return nil, fault.New(fault.Denied, "%s has not responded at its recorded address", node.Name)
 	}
 	return s.Core.Handover(ctx, node.Name, node.Incarnation, in)
 }

@@ -15,8 +15,7 @@ import (
 // Both ends of a new stream say which process they are, so that package copies can tell a node from
 // a copy of it.
 
-// goneAfter is how long a connection to a machine that is gone counts as one. A node that returns
-// at another address after a power failure is rejected for that long.
+// goneAfter is how long a connection to a machine that is gone counts as one.
 const goneAfter = 10 * time.Second
 
 // introduce tells the other end which process this is, and hears the same of it. In TLS 1.3 a

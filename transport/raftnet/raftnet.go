@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/copies"
 	"github.com/conclave-secrets/conclave/core/operate/member"
@@ -48,9 +49,12 @@ type Options struct {
 	// Addresses tells where a member may listen, the likeliest first. Who answers there is proved
 	// by its certificate.
 	Addresses func(server string) []string
-	// RecordedAddress is the address that the cluster has on record for a member, or "". The
-	// process there takes precedence over its copies. Default: none is known.
+	// RecordedAddress is the address that the cluster has on record for a member, or "". Only the
+	// process there is admitted. Default: none is known.
 	RecordedAddress func(server string) string
+	// Proved receives the proof of an announcement, and the certificates of its sender. It may be
+	// nil.
+	Proved func(ctx context.Context, server string, proof *peerv1.AddressProof, chain []*x509.Certificate)
 	// Allowed refuses nodes that are no members any more. It is asked at the handshake and every
 	// second after it.
 	Allowed mtls.Check
@@ -102,7 +106,7 @@ func New(o Options) *Net {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	n.copies = copies.New(n.identify)
+	n.copies = copies.New(n.RecordedAddress, n.identify)
 	n.process = newProcess(member.OwnFormat())
 	return n
 }
@@ -112,6 +116,11 @@ func (n *Net) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = n.Listener.Close() })
 	defer stop()
 	n.tasks.Go(func() { n.dismiss(ctx) })
+	n.tasks.Go(func() {
+		for sleep.About(ctx, time.Second) {
+			n.copies.Review(ctx)
+		}
+	})
 	var err error
 	for {
 		var c net.Conn
@@ -372,6 +381,6 @@ func (n *Net) connect(ctx context.Context, server, protocol, address string) (*s
 	if err != nil {
 		return nil, err
 	}
-	s.connection.Address, s.connection.AtRecordedAddress = address, address == n.RecordedAddress(server)
+	s.connection.Address, s.connection.Dialed = address, true
 	return s, nil
 }

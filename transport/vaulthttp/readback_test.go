@@ -165,6 +165,7 @@ func TestRepeatedUnsealShare(t *testing.T) {
 	}
 	u.ok("POST", "sys/namespaces/team", "")
 	made := u.ok("POST", "sys/namespaces-shares/team", `{"shares": 2, "threshold": 2}`)
+	u.ok("POST", "sys/namespaces-shares/team", fmt.Sprintf(`{"confirmation": %q}`, at(made, "data.confirmation")))
 	u.ok("POST", "sys/namespaces/team/seal", "")
 	twice("sys/namespaces/team/unseal", "data.", []string{at(made, "data.shares.0"), at(made, "data.shares.1")})
 

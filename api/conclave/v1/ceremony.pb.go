@@ -31,7 +31,7 @@ type StartRekeyRequest struct {
 	SecretThreshold uint32 `protobuf:"varint,2,opt,name=secret_threshold,json=secretThreshold,proto3" json:"secret_threshold,omitempty"`
 	// An age recipient or SSH public key for each key holder. Without recipients, the shares are returned unencrypted.
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	// Keeps the old shares valid until a threshold of the new shares has been submitted.
+	// Must be true. The old shares stay valid until a threshold of the new shares has been submitted.
 	RequireVerification bool `protobuf:"varint,4,opt,name=require_verification,json=requireVerification,proto3" json:"require_verification,omitempty"`
 	// Not supported. Use recipients.
 	PgpKeys []string `protobuf:"bytes,5,rep,name=pgp_keys,json=pgpKeys,proto3" json:"pgp_keys,omitempty"`

@@ -2101,6 +2101,51 @@ func (x *MemberRole) GetRole() string {
 	return ""
 }
 
+type MemberMove struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new peer address of the node, as host:port.
+	PeerAddress   string `protobuf:"bytes,1,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberMove) Reset() {
+	*x = MemberMove{}
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberMove) ProtoMessage() {}
+
+func (x *MemberMove) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberMove.ProtoReflect.Descriptor instead.
+func (*MemberMove) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *MemberMove) GetPeerAddress() string {
+	if x != nil {
+		return x.PeerAddress
+	}
+	return ""
+}
+
 type CreateJoinTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the node that can join with the token.
@@ -2113,7 +2158,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2170,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[25]
+	mi := &file_conclave_v1_sys_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2183,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateJoinTokenRequest) GetNodeId() string {
@@ -2167,7 +2212,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2224,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[26]
+	mi := &file_conclave_v1_sys_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2237,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -2239,7 +2284,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2296,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[27]
+	mi := &file_conclave_v1_sys_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2309,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{27}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinRequest) GetSecret() string {
@@ -2368,7 +2413,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2425,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[28]
+	mi := &file_conclave_v1_sys_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2438,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{28}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -2469,7 +2514,7 @@ type FormerAuthority struct {
 
 func (x *FormerAuthority) Reset() {
 	*x = FormerAuthority{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2526,7 @@ func (x *FormerAuthority) String() string {
 func (*FormerAuthority) ProtoMessage() {}
 
 func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[29]
+	mi := &file_conclave_v1_sys_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2539,7 @@ func (x *FormerAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerAuthority.ProtoReflect.Descriptor instead.
 func (*FormerAuthority) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{29}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FormerAuthority) GetCertificate() []byte {
@@ -2535,7 +2580,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2592,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[30]
+	mi := &file_conclave_v1_sys_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2605,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{30}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RotateAuthorityRequest) GetOverlapSeconds() uint64 {
@@ -2580,7 +2625,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2637,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[31]
+	mi := &file_conclave_v1_sys_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2650,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{31}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -2623,7 +2668,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2680,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[32]
+	mi := &file_conclave_v1_sys_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2693,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{32}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
 }
 
 type TransferLeadershipRequest struct {
@@ -2661,7 +2706,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +2718,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[33]
+	mi := &file_conclave_v1_sys_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +2731,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{33}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TransferLeadershipRequest) GetNodeId() string {
@@ -2706,7 +2751,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +2763,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[34]
+	mi := &file_conclave_v1_sys_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +2776,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{34}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -2755,7 +2800,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2812,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[35]
+	mi := &file_conclave_v1_sys_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2825,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{35}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Grant) GetPath() string {
@@ -2819,7 +2864,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +2876,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[36]
+	mi := &file_conclave_v1_sys_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +2889,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{36}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *IssueCertificateRequest) GetName() string {
@@ -2912,7 +2957,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +2969,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[37]
+	mi := &file_conclave_v1_sys_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +2982,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{37}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() []byte {
@@ -3013,7 +3058,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3025,7 +3070,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[38]
+	mi := &file_conclave_v1_sys_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3038,7 +3083,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{38}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -3179,7 +3224,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3236,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[39]
+	mi := &file_conclave_v1_sys_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3249,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{39}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListCertificatesRequest) GetAfter() string {
@@ -3233,7 +3278,7 @@ type ListCertificatesResponse struct {
 
 func (x *ListCertificatesResponse) Reset() {
 	*x = ListCertificatesResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3290,7 @@ func (x *ListCertificatesResponse) String() string {
 func (*ListCertificatesResponse) ProtoMessage() {}
 
 func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[40]
+	mi := &file_conclave_v1_sys_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3303,7 @@ func (x *ListCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*ListCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{40}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListCertificatesResponse) GetCertificates() []*Certificate {
@@ -3285,7 +3330,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3342,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[41]
+	mi := &file_conclave_v1_sys_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3355,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{41}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -3328,7 +3373,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3385,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[42]
+	mi := &file_conclave_v1_sys_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3398,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{42}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
 }
 
 type Mount struct {
@@ -3382,7 +3427,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3439,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[43]
+	mi := &file_conclave_v1_sys_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3452,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{43}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Mount) GetPath() string {
@@ -3513,7 +3558,7 @@ type MountConfig struct {
 
 func (x *MountConfig) Reset() {
 	*x = MountConfig{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3570,7 @@ func (x *MountConfig) String() string {
 func (*MountConfig) ProtoMessage() {}
 
 func (x *MountConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[44]
+	mi := &file_conclave_v1_sys_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3583,7 @@ func (x *MountConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountConfig.ProtoReflect.Descriptor instead.
 func (*MountConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{44}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MountConfig) GetDescription() string {
@@ -3654,7 +3699,7 @@ type ReadMountRequest struct {
 
 func (x *ReadMountRequest) Reset() {
 	*x = ReadMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3711,7 @@ func (x *ReadMountRequest) String() string {
 func (*ReadMountRequest) ProtoMessage() {}
 
 func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[45]
+	mi := &file_conclave_v1_sys_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3724,7 @@ func (x *ReadMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMountRequest.ProtoReflect.Descriptor instead.
 func (*ReadMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{45}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
 }
 
 type TuneMountRequest struct {
@@ -3694,7 +3739,7 @@ type TuneMountRequest struct {
 
 func (x *TuneMountRequest) Reset() {
 	*x = TuneMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3751,7 @@ func (x *TuneMountRequest) String() string {
 func (*TuneMountRequest) ProtoMessage() {}
 
 func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[46]
+	mi := &file_conclave_v1_sys_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3764,7 @@ func (x *TuneMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TuneMountRequest.ProtoReflect.Descriptor instead.
 func (*TuneMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{46}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TuneMountRequest) GetConfig() *MountConfig {
@@ -3748,7 +3793,7 @@ type MoveMountRequest struct {
 
 func (x *MoveMountRequest) Reset() {
 	*x = MoveMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3805,7 @@ func (x *MoveMountRequest) String() string {
 func (*MoveMountRequest) ProtoMessage() {}
 
 func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[47]
+	mi := &file_conclave_v1_sys_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3818,7 @@ func (x *MoveMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountRequest.ProtoReflect.Descriptor instead.
 func (*MoveMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{47}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MoveMountRequest) GetFrom() string {
@@ -3801,7 +3846,7 @@ type MoveMountResponse struct {
 
 func (x *MoveMountResponse) Reset() {
 	*x = MoveMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3813,7 +3858,7 @@ func (x *MoveMountResponse) String() string {
 func (*MoveMountResponse) ProtoMessage() {}
 
 func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[48]
+	mi := &file_conclave_v1_sys_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3826,7 +3871,7 @@ func (x *MoveMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveMountResponse.ProtoReflect.Descriptor instead.
 func (*MoveMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{48}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MoveMountResponse) GetMigrationId() string {
@@ -3846,7 +3891,7 @@ type EnableMountRequest struct {
 
 func (x *EnableMountRequest) Reset() {
 	*x = EnableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3858,7 +3903,7 @@ func (x *EnableMountRequest) String() string {
 func (*EnableMountRequest) ProtoMessage() {}
 
 func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[49]
+	mi := &file_conclave_v1_sys_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3871,7 +3916,7 @@ func (x *EnableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountRequest.ProtoReflect.Descriptor instead.
 func (*EnableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{49}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EnableMountRequest) GetMount() *Mount {
@@ -3889,7 +3934,7 @@ type EnableMountResponse struct {
 
 func (x *EnableMountResponse) Reset() {
 	*x = EnableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3901,7 +3946,7 @@ func (x *EnableMountResponse) String() string {
 func (*EnableMountResponse) ProtoMessage() {}
 
 func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[50]
+	mi := &file_conclave_v1_sys_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3914,7 +3959,7 @@ func (x *EnableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableMountResponse.ProtoReflect.Descriptor instead.
 func (*EnableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{50}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
 }
 
 type DisableMountRequest struct {
@@ -3927,7 +3972,7 @@ type DisableMountRequest struct {
 
 func (x *DisableMountRequest) Reset() {
 	*x = DisableMountRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3939,7 +3984,7 @@ func (x *DisableMountRequest) String() string {
 func (*DisableMountRequest) ProtoMessage() {}
 
 func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[51]
+	mi := &file_conclave_v1_sys_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3952,7 +3997,7 @@ func (x *DisableMountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountRequest.ProtoReflect.Descriptor instead.
 func (*DisableMountRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{51}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DisableMountRequest) GetPath() string {
@@ -3970,7 +4015,7 @@ type DisableMountResponse struct {
 
 func (x *DisableMountResponse) Reset() {
 	*x = DisableMountResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4027,7 @@ func (x *DisableMountResponse) String() string {
 func (*DisableMountResponse) ProtoMessage() {}
 
 func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[52]
+	mi := &file_conclave_v1_sys_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4040,7 @@ func (x *DisableMountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableMountResponse.ProtoReflect.Descriptor instead.
 func (*DisableMountResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{52}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
 }
 
 type ListMountsRequest struct {
@@ -4010,7 +4055,7 @@ type ListMountsRequest struct {
 
 func (x *ListMountsRequest) Reset() {
 	*x = ListMountsRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4022,7 +4067,7 @@ func (x *ListMountsRequest) String() string {
 func (*ListMountsRequest) ProtoMessage() {}
 
 func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[53]
+	mi := &file_conclave_v1_sys_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4035,7 +4080,7 @@ func (x *ListMountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsRequest.ProtoReflect.Descriptor instead.
 func (*ListMountsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{53}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListMountsRequest) GetAfter() string {
@@ -4064,7 +4109,7 @@ type ListMountsResponse struct {
 
 func (x *ListMountsResponse) Reset() {
 	*x = ListMountsResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[54]
+	mi := &file_conclave_v1_sys_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4121,7 @@ func (x *ListMountsResponse) String() string {
 func (*ListMountsResponse) ProtoMessage() {}
 
 func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[54]
+	mi := &file_conclave_v1_sys_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4134,7 @@ func (x *ListMountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMountsResponse.ProtoReflect.Descriptor instead.
 func (*ListMountsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{54}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListMountsResponse) GetMounts() []*Mount {
@@ -4130,7 +4175,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[55]
+	mi := &file_conclave_v1_sys_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4187,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[55]
+	mi := &file_conclave_v1_sys_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4200,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{55}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -4242,7 +4287,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[56]
+	mi := &file_conclave_v1_sys_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4254,7 +4299,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[56]
+	mi := &file_conclave_v1_sys_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4267,7 +4312,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{56}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -4350,7 +4395,7 @@ type ConfirmInitRequest struct {
 
 func (x *ConfirmInitRequest) Reset() {
 	*x = ConfirmInitRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[57]
+	mi := &file_conclave_v1_sys_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4407,7 @@ func (x *ConfirmInitRequest) String() string {
 func (*ConfirmInitRequest) ProtoMessage() {}
 
 func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[57]
+	mi := &file_conclave_v1_sys_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4420,7 @@ func (x *ConfirmInitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmInitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{57}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ConfirmInitRequest) GetClusterId() string {
@@ -4393,7 +4438,7 @@ type ConfirmInitResponse struct {
 
 func (x *ConfirmInitResponse) Reset() {
 	*x = ConfirmInitResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[58]
+	mi := &file_conclave_v1_sys_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4450,7 @@ func (x *ConfirmInitResponse) String() string {
 func (*ConfirmInitResponse) ProtoMessage() {}
 
 func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[58]
+	mi := &file_conclave_v1_sys_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4463,7 @@ func (x *ConfirmInitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmInitResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmInitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{58}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{59}
 }
 
 type UseJoinTokenRequest struct {
@@ -4431,7 +4476,7 @@ type UseJoinTokenRequest struct {
 
 func (x *UseJoinTokenRequest) Reset() {
 	*x = UseJoinTokenRequest{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[59]
+	mi := &file_conclave_v1_sys_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4443,7 +4488,7 @@ func (x *UseJoinTokenRequest) String() string {
 func (*UseJoinTokenRequest) ProtoMessage() {}
 
 func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[59]
+	mi := &file_conclave_v1_sys_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4456,7 +4501,7 @@ func (x *UseJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{59}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *UseJoinTokenRequest) GetToken() string {
@@ -4478,7 +4523,7 @@ type UseJoinTokenResponse struct {
 
 func (x *UseJoinTokenResponse) Reset() {
 	*x = UseJoinTokenResponse{}
-	mi := &file_conclave_v1_sys_proto_msgTypes[60]
+	mi := &file_conclave_v1_sys_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4490,7 +4535,7 @@ func (x *UseJoinTokenResponse) String() string {
 func (*UseJoinTokenResponse) ProtoMessage() {}
 
 func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_sys_proto_msgTypes[60]
+	mi := &file_conclave_v1_sys_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4503,7 +4548,7 @@ func (x *UseJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*UseJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{60}
+	return file_conclave_v1_sys_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UseJoinTokenResponse) GetClusterId() string {
@@ -4700,7 +4745,10 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\v_next_after\";\n" +
 	"\n" +
 	"MemberRole\x12-\n" +
-	"\x04role\x18\x01 \x01(\tB\x19\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\rvoter replicaR\x04role\"f\n" +
+	"\x04role\x18\x01 \x01(\tB\x19\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\rvoter replicaR\x04role\"9\n" +
+	"\n" +
+	"MemberMove\x12+\n" +
+	"\fpeer_address\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\vpeerAddress\"f\n" +
 	"\x16CreateJoinTokenRequest\x12!\n" +
 	"\anode_id\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06nodeId\x12)\n" +
 	"\vttl_seconds\x18\x02 \x01(\x04B\b\xba\xb2\x19\x043600R\n" +
@@ -4931,7 +4979,7 @@ func file_conclave_v1_sys_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_sys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_conclave_v1_sys_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_conclave_v1_sys_proto_goTypes = []any{
 	(Role)(0),                          // 0: conclave.v1.Role
 	(*RestoreClusterRequest)(nil),      // 1: conclave.v1.RestoreClusterRequest
@@ -4959,108 +5007,109 @@ var file_conclave_v1_sys_proto_goTypes = []any{
 	(*ListMembersRequest)(nil),         // 23: conclave.v1.ListMembersRequest
 	(*ListMembersResponse)(nil),        // 24: conclave.v1.ListMembersResponse
 	(*MemberRole)(nil),                 // 25: conclave.v1.MemberRole
-	(*CreateJoinTokenRequest)(nil),     // 26: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 27: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                // 28: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),               // 29: conclave.v1.JoinResponse
-	(*FormerAuthority)(nil),            // 30: conclave.v1.FormerAuthority
-	(*RotateAuthorityRequest)(nil),     // 31: conclave.v1.RotateAuthorityRequest
-	(*RemoveMemberRequest)(nil),        // 32: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 33: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 34: conclave.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 35: conclave.v1.TransferLeadershipResponse
-	(*Grant)(nil),                      // 36: conclave.v1.Grant
-	(*IssueCertificateRequest)(nil),    // 37: conclave.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 38: conclave.v1.IssueCertificateResponse
-	(*Certificate)(nil),                // 39: conclave.v1.Certificate
-	(*ListCertificatesRequest)(nil),    // 40: conclave.v1.ListCertificatesRequest
-	(*ListCertificatesResponse)(nil),   // 41: conclave.v1.ListCertificatesResponse
-	(*RevokeCertificateRequest)(nil),   // 42: conclave.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil),  // 43: conclave.v1.RevokeCertificateResponse
-	(*Mount)(nil),                      // 44: conclave.v1.Mount
-	(*MountConfig)(nil),                // 45: conclave.v1.MountConfig
-	(*ReadMountRequest)(nil),           // 46: conclave.v1.ReadMountRequest
-	(*TuneMountRequest)(nil),           // 47: conclave.v1.TuneMountRequest
-	(*MoveMountRequest)(nil),           // 48: conclave.v1.MoveMountRequest
-	(*MoveMountResponse)(nil),          // 49: conclave.v1.MoveMountResponse
-	(*EnableMountRequest)(nil),         // 50: conclave.v1.EnableMountRequest
-	(*EnableMountResponse)(nil),        // 51: conclave.v1.EnableMountResponse
-	(*DisableMountRequest)(nil),        // 52: conclave.v1.DisableMountRequest
-	(*DisableMountResponse)(nil),       // 53: conclave.v1.DisableMountResponse
-	(*ListMountsRequest)(nil),          // 54: conclave.v1.ListMountsRequest
-	(*ListMountsResponse)(nil),         // 55: conclave.v1.ListMountsResponse
-	(*InitRequest)(nil),                // 56: conclave.v1.InitRequest
-	(*InitResponse)(nil),               // 57: conclave.v1.InitResponse
-	(*ConfirmInitRequest)(nil),         // 58: conclave.v1.ConfirmInitRequest
-	(*ConfirmInitResponse)(nil),        // 59: conclave.v1.ConfirmInitResponse
-	(*UseJoinTokenRequest)(nil),        // 60: conclave.v1.UseJoinTokenRequest
-	(*UseJoinTokenResponse)(nil),       // 61: conclave.v1.UseJoinTokenResponse
-	(*Revision)(nil),                   // 62: conclave.v1.Revision
-	(*AuditSinkProgress)(nil),          // 63: conclave.v1.AuditSinkProgress
-	(*SealHealth)(nil),                 // 64: conclave.v1.SealHealth
-	(*NodeConfirmation)(nil),           // 65: conclave.v1.NodeConfirmation
-	(*timestamppb.Timestamp)(nil),      // 66: google.protobuf.Timestamp
-	(*SnapshotChange)(nil),             // 67: conclave.v1.SnapshotChange
-	(*ReplayedLog)(nil),                // 68: conclave.v1.ReplayedLog
-	(*SnapshotSecret)(nil),             // 69: conclave.v1.SnapshotSecret
-	(*CertificateRenewal)(nil),         // 70: conclave.v1.CertificateRenewal
-	(*MountLabels)(nil),                // 71: conclave.v1.MountLabels
+	(*MemberMove)(nil),                 // 26: conclave.v1.MemberMove
+	(*CreateJoinTokenRequest)(nil),     // 27: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 28: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                // 29: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),               // 30: conclave.v1.JoinResponse
+	(*FormerAuthority)(nil),            // 31: conclave.v1.FormerAuthority
+	(*RotateAuthorityRequest)(nil),     // 32: conclave.v1.RotateAuthorityRequest
+	(*RemoveMemberRequest)(nil),        // 33: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 34: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 35: conclave.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 36: conclave.v1.TransferLeadershipResponse
+	(*Grant)(nil),                      // 37: conclave.v1.Grant
+	(*IssueCertificateRequest)(nil),    // 38: conclave.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 39: conclave.v1.IssueCertificateResponse
+	(*Certificate)(nil),                // 40: conclave.v1.Certificate
+	(*ListCertificatesRequest)(nil),    // 41: conclave.v1.ListCertificatesRequest
+	(*ListCertificatesResponse)(nil),   // 42: conclave.v1.ListCertificatesResponse
+	(*RevokeCertificateRequest)(nil),   // 43: conclave.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil),  // 44: conclave.v1.RevokeCertificateResponse
+	(*Mount)(nil),                      // 45: conclave.v1.Mount
+	(*MountConfig)(nil),                // 46: conclave.v1.MountConfig
+	(*ReadMountRequest)(nil),           // 47: conclave.v1.ReadMountRequest
+	(*TuneMountRequest)(nil),           // 48: conclave.v1.TuneMountRequest
+	(*MoveMountRequest)(nil),           // 49: conclave.v1.MoveMountRequest
+	(*MoveMountResponse)(nil),          // 50: conclave.v1.MoveMountResponse
+	(*EnableMountRequest)(nil),         // 51: conclave.v1.EnableMountRequest
+	(*EnableMountResponse)(nil),        // 52: conclave.v1.EnableMountResponse
+	(*DisableMountRequest)(nil),        // 53: conclave.v1.DisableMountRequest
+	(*DisableMountResponse)(nil),       // 54: conclave.v1.DisableMountResponse
+	(*ListMountsRequest)(nil),          // 55: conclave.v1.ListMountsRequest
+	(*ListMountsResponse)(nil),         // 56: conclave.v1.ListMountsResponse
+	(*InitRequest)(nil),                // 57: conclave.v1.InitRequest
+	(*InitResponse)(nil),               // 58: conclave.v1.InitResponse
+	(*ConfirmInitRequest)(nil),         // 59: conclave.v1.ConfirmInitRequest
+	(*ConfirmInitResponse)(nil),        // 60: conclave.v1.ConfirmInitResponse
+	(*UseJoinTokenRequest)(nil),        // 61: conclave.v1.UseJoinTokenRequest
+	(*UseJoinTokenResponse)(nil),       // 62: conclave.v1.UseJoinTokenResponse
+	(*Revision)(nil),                   // 63: conclave.v1.Revision
+	(*AuditSinkProgress)(nil),          // 64: conclave.v1.AuditSinkProgress
+	(*SealHealth)(nil),                 // 65: conclave.v1.SealHealth
+	(*NodeConfirmation)(nil),           // 66: conclave.v1.NodeConfirmation
+	(*timestamppb.Timestamp)(nil),      // 67: google.protobuf.Timestamp
+	(*SnapshotChange)(nil),             // 68: conclave.v1.SnapshotChange
+	(*ReplayedLog)(nil),                // 69: conclave.v1.ReplayedLog
+	(*SnapshotSecret)(nil),             // 70: conclave.v1.SnapshotSecret
+	(*CertificateRenewal)(nil),         // 71: conclave.v1.CertificateRenewal
+	(*MountLabels)(nil),                // 72: conclave.v1.MountLabels
 }
 var file_conclave_v1_sys_proto_depIdxs = []int32{
-	62, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
+	63, // 0: conclave.v1.StatusResponse.revision:type_name -> conclave.v1.Revision
 	9,  // 1: conclave.v1.StatusResponse.share_checks:type_name -> conclave.v1.ShareCheck
 	5,  // 2: conclave.v1.StatusResponse.alarm_details:type_name -> conclave.v1.Alarm
-	63, // 3: conclave.v1.StatusResponse.audit_sinks:type_name -> conclave.v1.AuditSinkProgress
-	64, // 4: conclave.v1.StatusResponse.seals:type_name -> conclave.v1.SealHealth
-	65, // 5: conclave.v1.StatusResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
+	64, // 3: conclave.v1.StatusResponse.audit_sinks:type_name -> conclave.v1.AuditSinkProgress
+	65, // 4: conclave.v1.StatusResponse.seals:type_name -> conclave.v1.SealHealth
+	66, // 5: conclave.v1.StatusResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
 	5,  // 6: conclave.v1.AlarmList.alarms:type_name -> conclave.v1.Alarm
 	5,  // 7: conclave.v1.NodeStatus.alarms:type_name -> conclave.v1.Alarm
 	7,  // 8: conclave.v1.UpgradeCheck.nodes:type_name -> conclave.v1.NodeStatus
-	66, // 9: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
-	65, // 10: conclave.v1.SealResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
-	67, // 11: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
-	68, // 12: conclave.v1.RestoreSnapshotRequest.logs:type_name -> conclave.v1.ReplayedLog
-	66, // 13: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
-	69, // 14: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
+	67, // 9: conclave.v1.ShareCheck.time:type_name -> google.protobuf.Timestamp
+	66, // 10: conclave.v1.SealResponse.confirmation:type_name -> conclave.v1.NodeConfirmation
+	68, // 11: conclave.v1.RestoreSnapshotRequest.changes:type_name -> conclave.v1.SnapshotChange
+	69, // 12: conclave.v1.RestoreSnapshotRequest.logs:type_name -> conclave.v1.ReplayedLog
+	67, // 13: conclave.v1.RestoreSnapshotResponse.made:type_name -> google.protobuf.Timestamp
+	70, // 14: conclave.v1.RestoreSnapshotResponse.secrets:type_name -> conclave.v1.SnapshotSecret
 	20, // 15: conclave.v1.ListMembersResponse.members:type_name -> conclave.v1.Member
 	21, // 16: conclave.v1.ListMembersResponse.sites:type_name -> conclave.v1.Site
-	66, // 17: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	67, // 17: conclave.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
 	20, // 18: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	30, // 19: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
-	66, // 20: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
+	31, // 19: conclave.v1.JoinResponse.former:type_name -> conclave.v1.FormerAuthority
+	67, // 20: conclave.v1.FormerAuthority.ends:type_name -> google.protobuf.Timestamp
 	0,  // 21: conclave.v1.IssueCertificateRequest.role:type_name -> conclave.v1.Role
-	36, // 22: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
-	66, // 23: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
+	37, // 22: conclave.v1.IssueCertificateRequest.grants:type_name -> conclave.v1.Grant
+	67, // 23: conclave.v1.IssueCertificateResponse.expires:type_name -> google.protobuf.Timestamp
 	0,  // 24: conclave.v1.Certificate.role:type_name -> conclave.v1.Role
-	66, // 25: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
-	66, // 26: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	36, // 27: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
-	70, // 28: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
-	39, // 29: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
-	45, // 30: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
-	71, // 31: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
-	45, // 32: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
-	44, // 33: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
-	44, // 34: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
+	67, // 25: conclave.v1.Certificate.issued:type_name -> google.protobuf.Timestamp
+	67, // 26: conclave.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	37, // 27: conclave.v1.Certificate.grants:type_name -> conclave.v1.Grant
+	71, // 28: conclave.v1.Certificate.renewals:type_name -> conclave.v1.CertificateRenewal
+	40, // 29: conclave.v1.ListCertificatesResponse.certificates:type_name -> conclave.v1.Certificate
+	46, // 30: conclave.v1.Mount.config:type_name -> conclave.v1.MountConfig
+	72, // 31: conclave.v1.Mount.labels:type_name -> conclave.v1.MountLabels
+	46, // 32: conclave.v1.TuneMountRequest.config:type_name -> conclave.v1.MountConfig
+	45, // 33: conclave.v1.EnableMountRequest.mount:type_name -> conclave.v1.Mount
+	45, // 34: conclave.v1.ListMountsResponse.mounts:type_name -> conclave.v1.Mount
 	3,  // 35: conclave.v1.Sys.Status:input_type -> conclave.v1.StatusRequest
 	12, // 36: conclave.v1.Sys.Unseal:input_type -> conclave.v1.UnsealRequest
 	14, // 37: conclave.v1.Sys.Seal:input_type -> conclave.v1.SealRequest
 	16, // 38: conclave.v1.Sys.SaveSnapshot:input_type -> conclave.v1.SaveSnapshotRequest
 	18, // 39: conclave.v1.Sys.RestoreSnapshot:input_type -> conclave.v1.RestoreSnapshotRequest
 	23, // 40: conclave.v1.Sys.ListMembers:input_type -> conclave.v1.ListMembersRequest
-	26, // 41: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	28, // 42: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
-	32, // 43: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	34, // 44: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	37, // 45: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
-	40, // 46: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
-	42, // 47: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
-	50, // 48: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
-	52, // 49: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
-	54, // 50: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
-	56, // 51: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
-	58, // 52: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
-	60, // 53: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
+	27, // 41: conclave.v1.Sys.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	29, // 42: conclave.v1.Sys.Join:input_type -> conclave.v1.JoinRequest
+	33, // 43: conclave.v1.Sys.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	35, // 44: conclave.v1.Sys.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	38, // 45: conclave.v1.Sys.IssueCertificate:input_type -> conclave.v1.IssueCertificateRequest
+	41, // 46: conclave.v1.Sys.ListCertificates:input_type -> conclave.v1.ListCertificatesRequest
+	43, // 47: conclave.v1.Sys.RevokeCertificate:input_type -> conclave.v1.RevokeCertificateRequest
+	51, // 48: conclave.v1.Sys.EnableMount:input_type -> conclave.v1.EnableMountRequest
+	53, // 49: conclave.v1.Sys.DisableMount:input_type -> conclave.v1.DisableMountRequest
+	55, // 50: conclave.v1.Sys.ListMounts:input_type -> conclave.v1.ListMountsRequest
+	57, // 51: conclave.v1.Setup.Init:input_type -> conclave.v1.InitRequest
+	59, // 52: conclave.v1.Setup.ConfirmInit:input_type -> conclave.v1.ConfirmInitRequest
+	61, // 53: conclave.v1.Setup.UseJoinToken:input_type -> conclave.v1.UseJoinTokenRequest
 	1,  // 54: conclave.v1.SetupRestore.RestoreCluster:input_type -> conclave.v1.RestoreClusterRequest
 	4,  // 55: conclave.v1.Sys.Status:output_type -> conclave.v1.StatusResponse
 	13, // 56: conclave.v1.Sys.Unseal:output_type -> conclave.v1.UnsealResponse
@@ -5068,19 +5117,19 @@ var file_conclave_v1_sys_proto_depIdxs = []int32{
 	17, // 58: conclave.v1.Sys.SaveSnapshot:output_type -> conclave.v1.SaveSnapshotResponse
 	19, // 59: conclave.v1.Sys.RestoreSnapshot:output_type -> conclave.v1.RestoreSnapshotResponse
 	24, // 60: conclave.v1.Sys.ListMembers:output_type -> conclave.v1.ListMembersResponse
-	27, // 61: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	29, // 62: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
-	33, // 63: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	35, // 64: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	38, // 65: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
-	41, // 66: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
-	43, // 67: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
-	51, // 68: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
-	53, // 69: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
-	55, // 70: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
-	57, // 71: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
-	59, // 72: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
-	61, // 73: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
+	28, // 61: conclave.v1.Sys.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	30, // 62: conclave.v1.Sys.Join:output_type -> conclave.v1.JoinResponse
+	34, // 63: conclave.v1.Sys.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	36, // 64: conclave.v1.Sys.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	39, // 65: conclave.v1.Sys.IssueCertificate:output_type -> conclave.v1.IssueCertificateResponse
+	42, // 66: conclave.v1.Sys.ListCertificates:output_type -> conclave.v1.ListCertificatesResponse
+	44, // 67: conclave.v1.Sys.RevokeCertificate:output_type -> conclave.v1.RevokeCertificateResponse
+	52, // 68: conclave.v1.Sys.EnableMount:output_type -> conclave.v1.EnableMountResponse
+	54, // 69: conclave.v1.Sys.DisableMount:output_type -> conclave.v1.DisableMountResponse
+	56, // 70: conclave.v1.Sys.ListMounts:output_type -> conclave.v1.ListMountsResponse
+	58, // 71: conclave.v1.Setup.Init:output_type -> conclave.v1.InitResponse
+	60, // 72: conclave.v1.Setup.ConfirmInit:output_type -> conclave.v1.ConfirmInitResponse
+	62, // 73: conclave.v1.Setup.UseJoinToken:output_type -> conclave.v1.UseJoinTokenResponse
 	2,  // 74: conclave.v1.SetupRestore.RestoreCluster:output_type -> conclave.v1.RestoreClusterResponse
 	55, // [55:75] is the sub-list for method output_type
 	35, // [35:55] is the sub-list for method input_type
@@ -5102,9 +5151,9 @@ func file_conclave_v1_sys_proto_init() {
 	file_conclave_v1_seals_proto_init()
 	file_conclave_v1_snapshot_proto_init()
 	file_conclave_v1_sys_proto_msgTypes[23].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[40].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[44].OneofWrappers = []any{}
-	file_conclave_v1_sys_proto_msgTypes[54].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[41].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[45].OneofWrappers = []any{}
+	file_conclave_v1_sys_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -5112,7 +5161,7 @@ func file_conclave_v1_sys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_sys_proto_rawDesc), len(file_conclave_v1_sys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   61,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -651,7 +651,7 @@ type RenewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PKCS #10 in DER.
 	CertificateRequest []byte `protobuf:"bytes,1,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
-	// Where the member is now: its addresses, datacenter and zone. Absent if it has not moved.
+	// The member's addresses, datacenter and zone. The peer address must be the recorded one.
 	Place         *MemberRecord `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -755,6 +755,78 @@ func (x *RenewResponse) GetMoved() bool {
 	return false
 }
 
+// AddressProof is signed by the cluster CA, so only a process that has had the root key can make one.
+type AddressProof struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The peer address of the member that presents the proof.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// The revision of the member record that has the address. 0 if key shares approve a move that is not recorded yet.
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The generation of the key shares.
+	Generation    uint32 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Signature     []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddressProof) Reset() {
+	*x = AddressProof{}
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddressProof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddressProof) ProtoMessage() {}
+
+func (x *AddressProof) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddressProof.ProtoReflect.Descriptor instead.
+func (*AddressProof) Descriptor() ([]byte, []int) {
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AddressProof) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *AddressProof) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *AddressProof) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *AddressProof) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 type PositionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -763,7 +835,7 @@ type PositionRequest struct {
 
 func (x *PositionRequest) Reset() {
 	*x = PositionRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +847,7 @@ func (x *PositionRequest) String() string {
 func (*PositionRequest) ProtoMessage() {}
 
 func (x *PositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +860,7 @@ func (x *PositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionRequest.ProtoReflect.Descriptor instead.
 func (*PositionRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 type PositionResponse struct {
@@ -801,7 +873,7 @@ type PositionResponse struct {
 
 func (x *PositionResponse) Reset() {
 	*x = PositionResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +885,7 @@ func (x *PositionResponse) String() string {
 func (*PositionResponse) ProtoMessage() {}
 
 func (x *PositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +898,7 @@ func (x *PositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionResponse.ProtoReflect.Descriptor instead.
 func (*PositionResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PositionResponse) GetTerm() uint64 {
@@ -855,7 +927,7 @@ type NextKeyRequest struct {
 
 func (x *NextKeyRequest) Reset() {
 	*x = NextKeyRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +939,7 @@ func (x *NextKeyRequest) String() string {
 func (*NextKeyRequest) ProtoMessage() {}
 
 func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +952,7 @@ func (x *NextKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyRequest.ProtoReflect.Descriptor instead.
 func (*NextKeyRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NextKeyRequest) GetSealedRootKey() []byte {
@@ -907,7 +979,7 @@ type NextKeyResponse struct {
 
 func (x *NextKeyResponse) Reset() {
 	*x = NextKeyResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +991,7 @@ func (x *NextKeyResponse) String() string {
 func (*NextKeyResponse) ProtoMessage() {}
 
 func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1004,7 @@ func (x *NextKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextKeyResponse.ProtoReflect.Descriptor instead.
 func (*NextKeyResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NextKeyResponse) GetPublicKey() []byte {
@@ -959,7 +1031,7 @@ type FormatRequest struct {
 
 func (x *FormatRequest) Reset() {
 	*x = FormatRequest{}
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1043,7 @@ func (x *FormatRequest) String() string {
 func (*FormatRequest) ProtoMessage() {}
 
 func (x *FormatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1056,7 @@ func (x *FormatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatRequest.ProtoReflect.Descriptor instead.
 func (*FormatRequest) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FormatRequest) GetAdopt() uint32 {
@@ -1003,7 +1075,7 @@ type FormatResponse struct {
 
 func (x *FormatResponse) Reset() {
 	*x = FormatResponse{}
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1087,7 @@ func (x *FormatResponse) String() string {
 func (*FormatResponse) ProtoMessage() {}
 
 func (x *FormatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1100,7 @@ func (x *FormatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatResponse.ProtoReflect.Descriptor instead.
 func (*FormatResponse) Descriptor() ([]byte, []int) {
-	return file_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FormatResponse) GetNewest() uint32 {
@@ -1052,7 +1124,7 @@ type ForwardStreamRequest_Item struct {
 
 func (x *ForwardStreamRequest_Item) Reset() {
 	*x = ForwardStreamRequest_Item{}
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1136,7 @@ func (x *ForwardStreamRequest_Item) String() string {
 func (*ForwardStreamRequest_Item) ProtoMessage() {}
 
 func (x *ForwardStreamRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1185,7 @@ type ForwardStreamResponse_Item struct {
 
 func (x *ForwardStreamResponse_Item) Reset() {
 	*x = ForwardStreamResponse_Item{}
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1197,7 @@ func (x *ForwardStreamResponse_Item) String() string {
 func (*ForwardStreamResponse_Item) ProtoMessage() {}
 
 func (x *ForwardStreamResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1248,7 @@ type Call_Op struct {
 
 func (x *Call_Op) Reset() {
 	*x = Call_Op{}
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1260,7 @@ func (x *Call_Op) String() string {
 func (*Call_Op) ProtoMessage() {}
 
 func (x *Call_Op) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1332,7 @@ type ForwardResponse_Result struct {
 
 func (x *ForwardResponse_Result) Reset() {
 	*x = ForwardResponse_Result{}
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1344,7 @@ func (x *ForwardResponse_Result) String() string {
 func (*ForwardResponse_Result) ProtoMessage() {}
 
 func (x *ForwardResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1441,7 @@ type QuotaReport_Budget struct {
 
 func (x *QuotaReport_Budget) Reset() {
 	*x = QuotaReport_Budget{}
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1453,7 @@ func (x *QuotaReport_Budget) String() string {
 func (*QuotaReport_Budget) ProtoMessage() {}
 
 func (x *QuotaReport_Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1642,14 @@ const file_peer_v1_peer_proto_rawDesc = "" +
 	"\x05place\x18\x02 \x01(\v2\x15.peer.v1.MemberRecordR\x05place\"G\n" +
 	"\rRenewResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x14\n" +
-	"\x05moved\x18\x02 \x01(\bR\x05moved\"\x11\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\"\x82\x01\n" +
+	"\fAddressProof\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\rR\n" +
+	"generation\x12\x1c\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature\"\x11\n" +
 	"\x0fPositionRequest\"<\n" +
 	"\x10PositionResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
@@ -1608,7 +1687,7 @@ func file_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_peer_v1_peer_proto_rawDescData
 }
 
-var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_peer_v1_peer_proto_goTypes = []any{
 	(*ForwardRequest)(nil),             // 0: peer.v1.ForwardRequest
 	(*ForwardStreamRequest)(nil),       // 1: peer.v1.ForwardStreamRequest
@@ -1621,54 +1700,55 @@ var file_peer_v1_peer_proto_goTypes = []any{
 	(*HandoverResponse)(nil),           // 8: peer.v1.HandoverResponse
 	(*RenewRequest)(nil),               // 9: peer.v1.RenewRequest
 	(*RenewResponse)(nil),              // 10: peer.v1.RenewResponse
-	(*PositionRequest)(nil),            // 11: peer.v1.PositionRequest
-	(*PositionResponse)(nil),           // 12: peer.v1.PositionResponse
-	(*NextKeyRequest)(nil),             // 13: peer.v1.NextKeyRequest
-	(*NextKeyResponse)(nil),            // 14: peer.v1.NextKeyResponse
-	(*FormatRequest)(nil),              // 15: peer.v1.FormatRequest
-	(*FormatResponse)(nil),             // 16: peer.v1.FormatResponse
-	(*ForwardStreamRequest_Item)(nil),  // 17: peer.v1.ForwardStreamRequest.Item
-	(*ForwardStreamResponse_Item)(nil), // 18: peer.v1.ForwardStreamResponse.Item
-	(*Call_Op)(nil),                    // 19: peer.v1.Call.Op
-	(*ForwardResponse_Result)(nil),     // 20: peer.v1.ForwardResponse.Result
-	nil,                                // 21: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
-	(*QuotaReport_Budget)(nil),         // 22: peer.v1.QuotaReport.Budget
-	(*v1.CallRequest)(nil),             // 23: conclave.v1.CallRequest
-	(*v1.TopTalkers_Talker)(nil),       // 24: conclave.v1.TopTalkers.Talker
-	(*MemberRecord)(nil),               // 25: peer.v1.MemberRecord
-	(*anypb.Any)(nil),                  // 26: google.protobuf.Any
-	(*RestartRequest)(nil),             // 27: peer.v1.RestartRequest
-	(*RestartResponse)(nil),            // 28: peer.v1.RestartResponse
+	(*AddressProof)(nil),               // 11: peer.v1.AddressProof
+	(*PositionRequest)(nil),            // 12: peer.v1.PositionRequest
+	(*PositionResponse)(nil),           // 13: peer.v1.PositionResponse
+	(*NextKeyRequest)(nil),             // 14: peer.v1.NextKeyRequest
+	(*NextKeyResponse)(nil),            // 15: peer.v1.NextKeyResponse
+	(*FormatRequest)(nil),              // 16: peer.v1.FormatRequest
+	(*FormatResponse)(nil),             // 17: peer.v1.FormatResponse
+	(*ForwardStreamRequest_Item)(nil),  // 18: peer.v1.ForwardStreamRequest.Item
+	(*ForwardStreamResponse_Item)(nil), // 19: peer.v1.ForwardStreamResponse.Item
+	(*Call_Op)(nil),                    // 20: peer.v1.Call.Op
+	(*ForwardResponse_Result)(nil),     // 21: peer.v1.ForwardResponse.Result
+	nil,                                // 22: peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	(*QuotaReport_Budget)(nil),         // 23: peer.v1.QuotaReport.Budget
+	(*v1.CallRequest)(nil),             // 24: conclave.v1.CallRequest
+	(*v1.TopTalkers_Talker)(nil),       // 25: conclave.v1.TopTalkers.Talker
+	(*MemberRecord)(nil),               // 26: peer.v1.MemberRecord
+	(*anypb.Any)(nil),                  // 27: google.protobuf.Any
+	(*RestartRequest)(nil),             // 28: peer.v1.RestartRequest
+	(*RestartResponse)(nil),            // 29: peer.v1.RestartResponse
 }
 var file_peer_v1_peer_proto_depIdxs = []int32{
-	17, // 0: peer.v1.ForwardStreamRequest.items:type_name -> peer.v1.ForwardStreamRequest.Item
-	18, // 1: peer.v1.ForwardStreamResponse.items:type_name -> peer.v1.ForwardStreamResponse.Item
-	19, // 2: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
-	23, // 3: peer.v1.ConditionalCall.call:type_name -> conclave.v1.CallRequest
-	20, // 4: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
-	22, // 5: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
-	24, // 6: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
-	25, // 7: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
+	18, // 0: peer.v1.ForwardStreamRequest.items:type_name -> peer.v1.ForwardStreamRequest.Item
+	19, // 1: peer.v1.ForwardStreamResponse.items:type_name -> peer.v1.ForwardStreamResponse.Item
+	20, // 2: peer.v1.Call.ops:type_name -> peer.v1.Call.Op
+	24, // 3: peer.v1.ConditionalCall.call:type_name -> conclave.v1.CallRequest
+	21, // 4: peer.v1.ForwardResponse.results:type_name -> peer.v1.ForwardResponse.Result
+	23, // 5: peer.v1.QuotaReport.budgets:type_name -> peer.v1.QuotaReport.Budget
+	25, // 6: peer.v1.QuotaReport.talkers:type_name -> conclave.v1.TopTalkers.Talker
+	26, // 7: peer.v1.RenewRequest.place:type_name -> peer.v1.MemberRecord
 	0,  // 8: peer.v1.ForwardStreamRequest.Item.request:type_name -> peer.v1.ForwardRequest
-	26, // 9: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
-	26, // 10: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
-	21, // 11: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
+	27, // 9: peer.v1.Call.Op.input:type_name -> google.protobuf.Any
+	27, // 10: peer.v1.ForwardResponse.Result.output:type_name -> google.protobuf.Any
+	22, // 11: peer.v1.ForwardResponse.Result.error_details:type_name -> peer.v1.ForwardResponse.Result.ErrorDetailsEntry
 	0,  // 12: peer.v1.Peer.Forward:input_type -> peer.v1.ForwardRequest
 	1,  // 13: peer.v1.Peer.ForwardStream:input_type -> peer.v1.ForwardStreamRequest
 	7,  // 14: peer.v1.Peer.Handover:input_type -> peer.v1.HandoverRequest
 	9,  // 15: peer.v1.Peer.Renew:input_type -> peer.v1.RenewRequest
-	15, // 16: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
-	13, // 17: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
-	11, // 18: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
-	27, // 19: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
+	16, // 16: peer.v1.Peer.Format:input_type -> peer.v1.FormatRequest
+	14, // 17: peer.v1.Peer.NextKey:input_type -> peer.v1.NextKeyRequest
+	12, // 18: peer.v1.Peer.Position:input_type -> peer.v1.PositionRequest
+	28, // 19: peer.v1.Peer.Restart:input_type -> peer.v1.RestartRequest
 	5,  // 20: peer.v1.Peer.Forward:output_type -> peer.v1.ForwardResponse
 	2,  // 21: peer.v1.Peer.ForwardStream:output_type -> peer.v1.ForwardStreamResponse
 	8,  // 22: peer.v1.Peer.Handover:output_type -> peer.v1.HandoverResponse
 	10, // 23: peer.v1.Peer.Renew:output_type -> peer.v1.RenewResponse
-	16, // 24: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
-	14, // 25: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
-	12, // 26: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
-	28, // 27: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
+	17, // 24: peer.v1.Peer.Format:output_type -> peer.v1.FormatResponse
+	15, // 25: peer.v1.Peer.NextKey:output_type -> peer.v1.NextKeyResponse
+	13, // 26: peer.v1.Peer.Position:output_type -> peer.v1.PositionResponse
+	29, // 27: peer.v1.Peer.Restart:output_type -> peer.v1.RestartResponse
 	20, // [20:28] is the sub-list for method output_type
 	12, // [12:20] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
@@ -1689,7 +1769,7 @@ func file_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_peer_proto_rawDesc), len(file_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1683,7 +1683,7 @@ func (x *NamespaceSealRecord) GetRestored() *NamespaceSealRecord_Restored {
 	return nil
 }
 
-// UnconfirmedRekey exists from a rekey without verification until a threshold of its shares has been shown.
+// UnconfirmedRekey exists from a rekey without verification, which 0.7.0 allowed, until a threshold of its shares has been shown.
 type UnconfirmedRekey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The generation of the new shares. The record is void for any other, because an earlier version leaves it behind.

@@ -28,7 +28,9 @@ func (s *Stage) NewNamespace(name string) *Stage {
 // NamespaceShares gives a namespace three key shares, of which two unseal it.
 func (s *Stage) NamespaceShares(namespace string) []string {
 	in := &conclavev1.ShareNamespaceRequest{Shares: 3, Threshold: 2}
-	return s.Must(engine.Write, "sys/namespaces-shares/"+namespace, in).(*conclavev1.NamespaceShares).Shares
+	made := s.Must(engine.Write, "sys/namespaces-shares/"+namespace, in).(*conclavev1.NamespaceShares)
+	s.Must(engine.Write, "sys/namespaces-shares/"+namespace, &conclavev1.ShareNamespaceRequest{Confirmation: made.Confirmation})
+	return made.Shares
 }
 
 // SealNamespace seals a namespace that has key shares.

@@ -34,9 +34,10 @@ func (s *Stage) AgreeToRekey(share []byte, id string) (*conclavev1.RekeyStatus, 
 	return out.(*conclavev1.RekeyStatus), nil
 }
 
-// StartRekey starts a rekey and returns its nonce.
+// StartRekey starts a rekey with verification, and returns its nonce.
 func (s *Stage) StartRekey(in *conclavev1.StartRekeyRequest) string {
 	s.Helper()
+	in.RequireVerification = true
 	out := s.Must(engine.Write, "sys/rekey/init", in).(*conclavev1.RekeyStatus)
 	if out.Nonce == "" || !out.Started || out.Required != 2 {
 		s.Fatalf("a rekey begins as %v", out)
@@ -44,20 +45,32 @@ func (s *Stage) StartRekey(in *conclavev1.StartRekeyRequest) string {
 	return out.Nonce
 }
 
-// Rekey replaces the shares by 2 of 3 without verification, and returns the new ones.
-func (s *Stage) Rekey(shares [][]byte) (next [][]byte) {
+// VerifyRekey submits a threshold of the new shares of a rekey, and returns all of them.
+func (s *Stage) VerifyRekey(made *conclavev1.RekeyStatus) (next [][]byte) {
 	s.Helper()
-	id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 3, SecretThreshold: 2})
-	for _, share := range shares[:2] {
-		out, err := s.AgreeToRekey(share, id)
-		if err != nil {
+	for _, key := range made.Keys {
+		next = append(next, []byte(key))
+	}
+	for _, share := range next[:made.T] {
+		if _, err := s.SubmitShare("sys/rekey/verify", share, made.VerificationNonce); err != nil {
 			s.Fatal(fault.Detail(err))
-		}
-		for _, key := range out.Keys {
-			next = append(next, []byte(key))
 		}
 	}
 	return next
+}
+
+// Rekey replaces the shares by 2 of 3, and returns the new ones.
+func (s *Stage) Rekey(shares [][]byte) (next [][]byte) {
+	s.Helper()
+	id := s.StartRekey(&conclavev1.StartRekeyRequest{SecretShares: 3, SecretThreshold: 2})
+	var made *conclavev1.RekeyStatus
+	for _, share := range shares[:2] {
+		var err error
+		if made, err = s.AgreeToRekey(share, id); err != nil {
+			s.Fatal(fault.Detail(err))
+		}
+	}
+	return s.VerifyRekey(made)
 }
 
 // AwaitSealed waits until the node has wiped its keys.

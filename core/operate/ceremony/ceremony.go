@@ -248,10 +248,8 @@ func (s *Store) take(ctx context.Context, call *engine.Call, r *peerv1.CeremonyR
 	}
 	// A share counts once, however often the call is computed.
 	t, err := engine.Ask(ctx, call, "share", func(context.Context) (tally, error) {
-		if s.waits(r.Id) && r.Confirm {
+		if s.waits(r.Id) {
 			return tally{}, v.addTo(fault.New(fault.Precondition, "the rekey is authorized, and the new key shares are waiting for verification"))
-		} else if s.waits(r.Id) {
-			s.drop(r.Id) // the commit has failed
 		}
 		share := secret.Copy([]byte(in.Key))
 		defer share.Wipe()

@@ -17,9 +17,13 @@ func (s *Store) startRekey(ctx context.Context, call *engine.Call, in *conclavev
 	if len(in.PgpKeys) > 0 || in.Backup {
 		return nil, fault.New(fault.Invalid, "PGP keys and key share backups are not supported: specify age recipients or SSH keys in 'recipients'")
 	}
-	r := &peerv1.CeremonyRecord{Shares: in.SecretShares, Threshold: in.SecretThreshold, Recipients: in.Recipients, Confirm: in.RequireVerification}
+	r := &peerv1.CeremonyRecord{Shares: in.SecretShares, Threshold: in.SecretThreshold, Recipients: in.Recipients, Confirm: true}
 	if err := seal.CheckShares(&r.Shares, &r.Threshold, r.Recipients); err != nil {
 		return nil, err
+	}
+	if !in.RequireVerification {
+		return nil, fault.New(fault.Invalid, "a rekey requires verification, because a lost response would lock the cluster: "+
+			"set require_verification=true (-verify in Vault's CLI), or run 'conclave operator rekey start'")
 	}
 	tx := state.Whole(call.Tx)
 	h, err := s.holders(tx)
@@ -43,7 +47,7 @@ func (s *Store) describeRekey(r *peerv1.CeremonyRecord, h holders) *conclavev1.R
 	defer s.mu.Unlock()
 	switch g := s.open[r.Id]; {
 	case g == nil:
-	case g.root != nil && r.Confirm:
+	case g.root != nil:
 		out.VerificationNonce, out.Progress = g.id, out.Required
 	case g.former != nil && h.unconfirmed != nil && g.former.Progress() > int(out.Progress):
 		out.Progress, out.Required = uint32(g.former.Progress()), uint32(h.former.Threshold)
@@ -79,6 +83,10 @@ func (s *Store) agreeToRekey(ctx context.Context, call *engine.Call, in *conclav
 	if err != nil {
 		return nil, err
 	}
+	if r.Id != "" && !r.Confirm {
+		return nil, fault.New(fault.Precondition, "an earlier release started this rekey without verification: "+
+			"run 'conclave operator share cancel rekey', and start it again with require_verification=true (-verify in Vault's CLI)")
+	}
 	t, err := s.take(ctx, call, r, h, in)
 	if err != nil {
 		return nil, err
@@ -99,9 +107,8 @@ func (s *Store) agreeToRekey(ctx context.Context, call *engine.Call, in *conclav
 	out := s.describeRekey(r, h)
 	out.Complete, out.Progress, out.Keys, out.KeysBase64 = true, 0, made.texts, made.texts
 	switch {
-	case !r.Confirm || inject.Off("rekey-verification"):
-		rekey := &peerv1.UnconfirmedRekey{Generation: h.params.Generation + 1, FormerParams: authorizing.Marshal()}
-		return out, s.replace(ctx, call, r, h, made.id, rekey)
+	case inject.Off("rekey-verification"):
+		return out, s.replace(ctx, call, r, h, made.id)
 	case t.former:
 		return out, nil
 	}
@@ -167,9 +174,8 @@ func (s *Store) restsOnFormer(id string) bool {
 	return s.open[id] != nil && s.open[id].byFormer
 }
 
-// replace puts new shares in the place of the present ones. Rekey is nil if the new shares are
-// verified. It can be computed several times.
-func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, shares string, rekey *peerv1.UnconfirmedRekey) error {
+// replace puts new shares in the place of the present ones. It can be computed several times.
+func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.CeremonyRecord, h holders, shares string) error {
 	if h.unconfirmed == nil && s.restsOnFormer(r.Id) {
 		return fault.New(fault.Precondition, "replaced shares authorized this rekey, and the current shares have been confirmed since; the current shares stay active, so run 'conclave operator share cancel rekey'")
 	}
@@ -192,13 +198,11 @@ func (s *Store) replace(ctx context.Context, call *engine.Call, r *peerv1.Ceremo
 	} else if err := s.namespaces.ReplaceHolders(tx, root, params); err != nil {
 		return err
 	}
-	if err := s.putUnconfirmed(tx, h, rekey); err != nil {
+	if err := s.putUnconfirmed(tx, h, nil); err != nil {
 		return err
 	}
-	if rekey == nil {
-		if err := h.noteShown(tx, params.Generation, call.Now); err != nil {
-			return err
-		}
+	if err := h.noteShown(tx, params.Generation, call.Now); err != nil {
+		return err
 	}
 	tx.Delete(rekeyPath)
 	tx.After(func(context.Context) error { s.drop(r.Id); return nil })
@@ -256,7 +260,7 @@ func (s *Store) confirmShare(ctx context.Context, call *engine.Call, in *conclav
 		return out, nil
 	}
 	out.Started, out.Complete = false, true
-	return out, s.replace(ctx, call, r, h, in.Nonce, nil)
+	return out, s.replace(ctx, call, r, h, in.Nonce)
 }
 
 var (
@@ -317,7 +321,7 @@ func (s *Store) forgetConfirmed(ctx context.Context, call *engine.Call, in *conc
 		return nil, err
 	}
 	out, err := s.confirmStatus(ctx, call, in)
-	if err != nil || !r.Confirm || !s.waits(r.Id) {
+	if err != nil || !s.waits(r.Id) {
 		return out, err
 	}
 	former, nonce := out.Nonce, state.NewID()

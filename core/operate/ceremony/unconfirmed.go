@@ -18,8 +18,9 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// After a rekey without verification the new shares exist only in one response, which may be lost.
-// So the rekey is unconfirmed until a threshold of them has been shown. Until then the shares that
+// Releases up to 0.7.0 allowed a rekey without verification, and their data directories and
+// snapshots can still have its record. Its new shares were in one response, which may be lost. So
+// the rekey is unconfirmed until a threshold of them has been shown. Until then the shares that
 // authorized it can authorize another rekey. They can do nothing else, because the keyring is no
 // longer wrapped by their root key.
 

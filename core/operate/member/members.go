@@ -69,6 +69,10 @@ type Config struct {
 	BackupDirectory func(*state.View) string
 	// Console is the ui_url of this node.
 	Console string
+	// PeerAddress is where this process listens, or "" without a network.
+	PeerAddress string
+	// CheckMove returns nil if a member responds at a new address, and not also at its old one.
+	CheckMove func(ctx context.Context, server, from, to string) error
 }
 
 // Peers carries what the store asks other members.
@@ -278,11 +282,15 @@ func checkPlace(m *peerv1.MemberRecord) error {
 	)
 }
 
-// Move gives a member's record the addresses, datacenter and zone of another, and reports whether
-// that changes it.
-func Move(m, place *peerv1.MemberRecord) (changed bool) {
+// UpdatePlace gives a member's record the other addresses, the datacenter and the zone of a place
+// with the same peer address, and reports whether that changes it. Only an approved move changes
+// the peer address.
+func UpdatePlace(m, place *peerv1.MemberRecord) (changed bool) {
+	if m.PeerAddress != place.PeerAddress {
+		return false
+	}
 	before := proto.CloneOf(m)
-	m.PeerAddress, m.ApiAddress, m.GossipAddress, m.HttpAddress = place.PeerAddress, place.ApiAddress, place.GossipAddress, place.HttpAddress
+	m.ApiAddress, m.GossipAddress, m.HttpAddress = place.ApiAddress, place.GossipAddress, place.HttpAddress
 	m.Datacenter, m.Zone = place.Datacenter, place.Zone
 	return !proto.Equal(before, m)
 }
@@ -408,7 +416,7 @@ func All(s *fsm.State) map[string]*peerv1.MemberRecord {
 	return out
 }
 
-// Renew issues a new certificate to a member, and notes where it is now.
+// Renew issues a new certificate to a member, and updates its place.
 func (s *Store) Renew(ctx context.Context, id string, incarnation uint64, in *peerv1.RenewRequest) (out *peerv1.RenewResponse, err error) {
 	_, now, err := s.host.Node().View(ctx)
 	if err != nil {
@@ -441,7 +449,7 @@ func (s *Store) renew(tx *state.Tx, now time.Time, id string, incarnation uint64
 		if err := checkPlace(in.Place); err != nil {
 			return nil, err
 		}
-		changed = Move(m, in.Place)
+		changed = UpdatePlace(m, in.Place)
 	}
 	// Clients must be able to connect, whether cluster time or the node clocks are right.
 	ahead := max(s.host.Node().Ahead().Truncate(time.Minute), 0)
@@ -449,7 +457,7 @@ func (s *Store) renew(tx *state.Tx, now time.Time, id string, incarnation uint64
 	if err != nil {
 		return nil, err
 	}
-	out := &peerv1.RenewResponse{Certificate: der, Moved: in.Place != nil}
+	out := &peerv1.RenewResponse{Certificate: der, Moved: in.Place.GetPeerAddress() == m.PeerAddress}
 	leaf, err := x509.ParseCertificate(der)
 	if err == nil && !bytes.Equal(leaf.RawSubjectPublicKeyInfo, m.PublicKey) {
 		return nil, fault.New(fault.Denied, "a node can renew a certificate only for its own key")

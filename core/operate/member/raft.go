@@ -163,6 +163,7 @@ func (s *Store) Domain() domain.Domain {
 			engine.Handle(engine.Read, "members", "list the nodes", s.listMembers).ByLeader(),
 			engine.Handle(engine.Write, "members/*", "change a node's role to replica or voter", s.setRole).Freeing(),
 			engine.Handle(engine.Delete, "members/*", "remove a node", s.removeMember).Accepts(schema.Omitting("node_id")).WithAccess(impact.Withdraws),
+			engine.Handle(engine.Write, "member-moves/*", "approve a node's move to a new address", s.approveMove).Freeing().WithAccess(impact.Grants),
 			engine.Handle(engine.Read, "leader-preference", "read the leader's preferred datacenter", readPreference),
 			engine.Handle(engine.Write, "leader-preference", "set the leader's preferred datacenter", s.setPreference).Freeing().WithAccess(impact.Neutral),
 			engine.Handle(engine.Delete, "leader-preference", "clear the leader's preferred datacenter", clearPreference).Freeing().WithAccess(impact.Neutral),

@@ -85,11 +85,8 @@ func (s *Store) shareNamespace(_ context.Context, call *engine.Call, in *conclav
 		out.Shares = append(out.Shares, string(text))
 	}
 	holders = &peerv1.NamespaceSealRecord{Params: params.Marshal(), PublicKey: receiver.PublicKey()}
-	if in.RequireConfirmation {
-		out.Confirmation = confirmationOf(holders)
-		holders = &peerv1.NamespaceSealRecord{Unconfirmed: holders}
-	}
-	return out, state.Write(tx, state.SealsPrefix+record.Id, holders, 0)
+	out.Confirmation = confirmationOf(holders)
+	return out, state.Write(tx, state.SealsPrefix+record.Id, &peerv1.NamespaceSealRecord{Unconfirmed: holders}, 0)
 }
 
 // confirmShares makes shares count that are where they cannot be lost any more.
@@ -143,7 +140,8 @@ func (s *Store) mayClose(tx *state.Tx, record *peerv1.NamespaceRecord) error {
 	case err != nil:
 		return err
 	case holders.Unconfirmed != nil:
-		return fault.New(fault.Precondition, "the key shares of the namespace were never confirmed: generate new ones with 'conclave namespace shares'")
+		return fault.New(fault.Precondition, "the key shares of the namespace were never confirmed: if they are stored safely, "+
+			"write the 'confirmation' of their response to sys/namespaces-shares/NAME; otherwise generate new ones with 'conclave namespace shares'")
 	case holders.Rekey != nil:
 		return fault.New(fault.Precondition, "the new key shares of the namespace are not confirmed: their holders run 'conclave operator rekey verify --namespace NAME'; "+
 			"if they are lost, run 'conclave operator rekey start --namespace NAME' for the previous holders")

@@ -193,7 +193,7 @@ func (s *Store) WhySealed() (all []*conclavev1.SealHealth) {
 }
 
 func publicReason(err error) string {
-	for _, harmless := range []error{ErrNoFile, errNotConfigured, unseal.ErrSuperseded, unseal.ErrRolledBack} {
+	for _, harmless := range []error{ErrNoFile, errNotConfigured, unseal.ErrSuperseded, unseal.ErrRolledBack, unseal.ErrMoveNotApproved} {
 		if errors.Is(err, harmless) {
 			return harmless.Error()
 		}

@@ -24,6 +24,8 @@ var (
 	ErrNoColdStart error = fault.New(fault.Unavailable, "waiting for the leader")
 	// ErrSuperseded says that a member was recovered without this node.
 	ErrSuperseded error = fault.New(fault.Precondition, "another node was recovered without this node, so its data is outdated")
+	// ErrMoveNotApproved says that the node is not at its recorded address, and so may be a copy.
+	ErrMoveNotApproved error = fault.New(fault.Precondition, "this node has a new address, so it requires key shares")
 	// ErrRolledBack says that the node's checkpoint file is newer than the cluster.
 	ErrRolledBack error = fault.New(fault.Precondition, "the cluster is older than this node's checkpoint file, so it requires key shares")
 )
@@ -45,6 +47,9 @@ func (u *Unsealer) ColdStart(ctx context.Context) (*fsm.State, error) {
 	}
 	if _, ordered := s.Get(state.SealOrder); ordered || !u.Sealed() || u.RemovedIn(s) || u.canHandOver() {
 		return nil, ErrNoColdStart
+	}
+	if u.cfg.Members.HasMoved(s) {
+		return nil, ErrMoveNotApproved
 	}
 	if u.cfg.Admit(s) != nil {
 		return nil, ErrRolledBack

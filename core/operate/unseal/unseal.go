@@ -281,8 +281,12 @@ func (u *Unsealer) AddShare(ctx context.Context, in *conclavev1.UnsealRequest, c
 func (u *Unsealer) openByShares(ctx context.Context, root *secret.Bytes) error {
 	u.opening.Lock()
 	defer u.opening.Unlock()
-	// The order goes first: a node that is open while it stands would take no more shares.
-	err := u.liftOrder(ctx)
+	// The order goes before the keys: a node that is open while it stands would take no more
+	// shares.
+	err := u.cfg.Members.MoveSelfByShares(ctx)
+	if err == nil {
+		err = u.liftOrder(ctx)
+	}
 	if err == nil {
 		err = u.endColdWait(ctx)
 	}

@@ -236,7 +236,7 @@ func TestVaultOperator(t *testing.T) {
 	c.Join()
 	vault("operator", "raft", "list-peers")
 
-	begun := field("operator", "rekey", "-format=json", "-init", "-key-shares=3", "-key-threshold=2")
+	begun := field("operator", "rekey", "-format=json", "-init", "-verify", "-key-shares=3", "-key-threshold=2")
 	var made map[string]any
 	for _, share := range c.Shares[:3] {
 		made = field("operator", "rekey", "-format=json", "-nonce="+begun["nonce"].(string), share)
@@ -247,6 +247,9 @@ func TestVaultOperator(t *testing.T) {
 	}
 	if len(shares) != 3 {
 		t.Fatalf("a rekey has made %v", made)
+	}
+	for _, share := range shares[:2] {
+		vault("operator", "rekey", "-verify", "-nonce="+made["verification_nonce"].(string), share)
 	}
 	c.Shares = append(shares, c.Shares[3:]...)
 

@@ -95,15 +95,19 @@ func (c *cluster) newNode() *node {
 	}
 	n.disk = mustHave(disk.New(c.w.nameDisk(n.name)))
 	n.log = slog.New(slog.NewTextHandler(mustHave(os.Create(n.name+".log")), nil))
-	for _, other := range c.members {
-		if other.datacenter != n.datacenter {
-			c.w.network.delay(link{n.ip, other.ip}, c.w.distance)
-			c.w.network.delay(link{other.ip, n.ip}, c.w.distance)
-		}
-	}
+	n.addDistances()
 	n.isJoining = true
 	n.start()
 	return n
+}
+
+func (n *node) addDistances() {
+	for _, other := range n.cluster.members {
+		if other.datacenter != n.datacenter {
+			n.w.network.delay(link{n.ip, other.ip}, n.w.distance)
+			n.w.network.delay(link{other.ip, n.ip}, n.w.distance)
+		}
+	}
 }
 
 func (c *cluster) add(n *node) {

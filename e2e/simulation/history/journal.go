@@ -25,6 +25,7 @@ const (
 	unsupported   = "unsupported"
 	stateMachine  = "state machine"
 	diskModel     = "disk model"
+	move          = "move"
 )
 
 // journal has the history for a reader, and the counts.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 )
@@ -35,6 +37,8 @@ type keys struct {
 	// invalid has those that were replaced or abandoned, the oldest first.
 	invalid  []*generation
 	unsealed time.Time
+	// untilLoss counts down the responses of a rekey. The one that takes it to 0 is lost.
+	untilLoss int
 }
 
 func (k *keys) wasJustUnsealed() bool { return time.Since(k.unsealed) < electionTime }
@@ -113,8 +117,41 @@ func (w *world) rotateKey() (afterward func()) {
 
 func (w *world) rekey() (afterward func()) {
 	c := pick(w, w.clusters)
+	c.keys.untilLoss = w.below(3 * rekeySteps)
 	c.rekey(w.chance(0.75))
 	return c.checkGenerations
+}
+
+// rekeySteps are the start, the old shares and the new shares.
+const rekeySteps = 1 + 2*threshold
+
+var errLostResponse = errors.New("the response was lost")
+
+// rekeyCall is a step of a rekey, which can take effect without a response.
+func (n *node) rekeyCall(path string, input proto.Message, output *conclavev1.RekeyStatus) error {
+	err, k := n.call("write", path, input, output), &n.cluster.keys
+	if err != nil {
+		return err
+	}
+	k.untilLoss--
+	if k.untilLoss != 0 {
+		return nil
+	}
+	n.w.count("fault", "lost rekey response")
+	output.Reset()
+	return errLostResponse
+}
+
+// loseEachRekeyResponse is a script.
+func loseEachRekeyResponse(w *world) {
+	c := w.buildSmall()
+	err := c.leader.call("write", "sys/rekey/init", new(conclavev1.StartRekeyRequest), nil)
+	w.check("G8", errors.Is(err, client.ErrInvalid), "a rekey without verification: %s", result(err))
+	for step := range rekeySteps {
+		c.keys.untilLoss = rekeySteps - step
+		c.rekey(true)
+		c.checkGenerations()
+	}
 }
 
 // submit sends shares to a ceremony until it is complete.
@@ -122,7 +159,7 @@ func (c *cluster) submit(path, nonce string, g *generation) (*conclavev1.RekeySt
 	for _, share := range g.shares {
 		c.w.pause()
 		status, n := new(conclavev1.RekeyStatus), c.anyNode()
-		err := n.call("write", path, &conclavev1.CeremonyShare{Key: string(share), Nonce: nonce}, status)
+		err := n.rekeyCall(path, &conclavev1.CeremonyShare{Key: string(share), Nonce: nonce}, status)
 		c.w.note(topicOperator, "submit one of %s to %s at %s: %s, complete: %t", g.name, path, n, result(err), status.Complete)
 		mayBeRepeated := errors.Is(err, client.ErrInvalid) // an earlier attempt can have entered it
 		if err != nil && !mayBeRepeated || status.Complete {
@@ -142,7 +179,7 @@ func (c *cluster) rekey(verifies bool) {
 		if err := cancel(); err != nil {
 			return err
 		}
-		return c.anyNode().call("write", "sys/rekey/init", &conclavev1.StartRekeyRequest{SecretShares: 5, SecretThreshold: threshold, RequireVerification: true}, started)
+		return c.anyNode().rekeyCall("sys/rekey/init", &conclavev1.StartRekeyRequest{SecretShares: 5, SecretThreshold: threshold, RequireVerification: true}, started)
 	})
 	old := k.possible[0]
 	made, err := c.submit("sys/rekey/update", started.Nonce, old)

@@ -34,6 +34,10 @@ type node struct {
 	format int64
 	// isJoining and isLeaving are set while it is unknown whether the node is a member.
 	isJoining, isLeaving bool
+	// isCopy is set on a machine with a copied disk, which nobody approves.
+	isCopy bool
+	// peers is the setting of that name.
+	peers []string
 
 	process *process
 	// restart is pending after a process has failed.
@@ -56,7 +60,7 @@ func (n *node) start() {
 		return
 	}
 	cfg := &server.Config{
-		NodeID: n.name, DataDir: "/" + n.disk.Dir, Advertise: n.ip, Datacenter: n.datacenter,
+		NodeID: n.name, DataDir: "/" + n.disk.Dir, Advertise: n.ip, Datacenter: n.datacenter, Peers: n.peers,
 		Listen: &server.Listen{Gossip: net.JoinHostPort(n.ip, strconv.Itoa(gossipPort))},
 	}
 	must(cfg.Check())

@@ -73,6 +73,9 @@ func (p *process) checkPromises(s raftStore) {
 
 func (p *process) noteStored(entries []*raft.Log) {
 	n, promised := p.node, &p.node.promised
+	if n.isCopy {
+		n.w.violate(move, "the copy of %s at %s has received entry %d", n, n.ip, entries[0].Index)
+	}
 	if p.hasLostWrite {
 		n.w.violate(durability, "%s acknowledges entry %d after a sync of its log has failed", n, entries[0].Index)
 	}

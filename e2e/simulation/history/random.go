@@ -43,6 +43,11 @@ func (w *world) runRandom() {
 	if hasFollower {
 		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).failOver})
 	}
+	mayMove := !hasFollower && w.chance(0.3)
+	if mayMove {
+		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).moveNode})
+	}
+	copying := pick(w, []float64{0, 0.7})
 	if w.chance(0.3) {
 		w.openShop()
 		w.plan.procedures = append(w.plan.procedures, procedure{run: (*world).rollOut})
@@ -66,6 +71,10 @@ func (w *world) runRandom() {
 			if w.chance(0.7) {
 				restore()
 			}
+		} else if mayMove && w.primary.outdated == nil && w.chance(0.15) {
+			w.moveAllNodes()
+		} else if w.chance(copying) {
+			w.besideCopyOf(w.victim(), func() { w.episode(pick(w, w.plan.procedures)) })
 		} else {
 			w.episode(pick(w, w.plan.procedures))
 		}

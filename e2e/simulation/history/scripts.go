@@ -167,6 +167,9 @@ var scripts = map[string]func(*world){
 		}
 	},
 
+	"copies":                copyDuringEachFault,
+	"moves":                 moveInEachWay,
+	"lost rekey responses":  loseEachRekeyResponse,
 	"removed leader":        removeLeaderBeforeColdStart,
 	"lost response":         loseResponseAfterSnapshot,
 	"own snapshot and tail": overtakeOwnSnapshotWithTail,

@@ -56,6 +56,9 @@ func (w *world) await(ctx context.Context, t trigger) *node {
 }
 
 func (w *world) reach(n *node, transition string) {
+	if n.isCopy {
+		return
+	}
 	var hasFired bool
 	for _, t := range w.triggers {
 		if t.transition != transition || t.node != nil && t.node != n {

@@ -43,8 +43,8 @@ type world struct {
 	planted []string
 	// canary begins each secret value.
 	canary string
-	// values and disks count those that were created.
-	values, disks int
+	// values, disks and addresses count those that were created.
+	values, disks, addresses int
 }
 
 func newWorld(j *journal, seed uint64) *world {

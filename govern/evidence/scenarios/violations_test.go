@@ -195,10 +195,13 @@ func (c *company) plantInOperations() []string {
 			c.call("delete", "sys/certificates/"+issued.Serial, `{}`)
 		}
 	}
-	rekey := c.write("sys/rekey/init", `{"secret_shares": 3, "secret_threshold": 2}`)
+	rekey := c.write("sys/rekey/init", `{"secret_shares": 3, "secret_threshold": 2, "require_verification": true}`)
 	nonce := rekey["nonce"]
 	for _, share := range c.cluster.Shares[:3] {
 		rekey = c.write("sys/rekey/update", `{"nonce": %q, "key": %q}`, nonce, share)
+	}
+	for _, share := range rekey["keys"].([]any)[:2] {
+		c.write("sys/rekey/verify", `{"nonce": %q, "key": %q}`, rekey["verification_nonce"], share)
 	}
 	for _, share := range rekey["keys"].([]any)[:2] {
 		c.write("sys/share/verify", `{"share": %s}`, must(json.Marshal([]byte(share.(string)))))

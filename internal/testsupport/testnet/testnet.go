@@ -24,6 +24,12 @@ func Reserve() (network string) {
 	return network
 }
 
+// Claim reserves a certain network, and reports whether this process now has it.
+func Claim(network string) bool {
+	_, isHeld := held.Load(network)
+	return isHeld || reserve(network)
+}
+
 func reserve(network string) bool {
 	socket, err := net.ListenPacket("udp", network+".254:8214")
 	if err == nil {

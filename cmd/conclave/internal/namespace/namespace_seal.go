@@ -51,6 +51,7 @@ func generateShares(c *cobra.Command, h *keyshare.Output, name string) error {
 	}
 	cli.CatchSIGPIPE()
 	path := namespacePath("namespaces-shares", name)
+	// A leader of 0.7.0 waits for the confirmation only if it is asked to.
 	input := map[string]any{"shares": h.Shares, "threshold": h.Threshold, "recipients": h.Recipients, "require_confirmation": true}
 	var made struct {
 		Shares       []string `json:"shares"`

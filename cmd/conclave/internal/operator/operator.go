@@ -19,7 +19,7 @@ import (
 func Command(setup, diagnose, export *cobra.Command) *cobra.Command {
 	c := cli.Group("operator", "Initialize and operate a cluster",
 		setup, operatorInit(), operatorUnseal(), operatorStatus(), diagnose, operatorMembers(), operatorJoinToken(), operatorJoin(), joinRuleCommand(), operatorSetupRelay(),
-		operatorRemove(), operatorRole(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorConfirmTime(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(export), snapshot.LostWritesCommand(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
+		operatorRemove(), operatorRole(), operatorApproveMove(), operatorTransfer(), operatorPrefer(), operatorRestartGrant(), operatorUpgradeCheck(), operatorSetTimeBack(), operatorConfirmTime(), operatorSeal(), sealsCommand(), operatorRecover(), operatorConfirm(), rekeyCommand(), rootTokenCommand(), operatorRotate(), snapshot.Command(export), snapshot.LostWritesCommand(), snapshot.RevocationsCommand(), drCommand(), certCommand(), caCommand(), profileCommand())
 	c.AddCommand(shareCommand(c))
 	return c
 }

@@ -248,7 +248,7 @@ func rekeyShare(c *cobra.Command) error {
 // handOut gives the new shares to whoever has given the last of the present ones.
 func (v ceremonyView) handOut(c *cobra.Command, out string) error {
 	next := cli.Linef("Give each share to its new holder. The current shares stay valid until %d new shares are verified:\n  %s", v.Threshold, holderCommand(c, "operator rekey verify --id "+v.Confirm))
-	if v.Confirm == "" { // the rekey was started without verification
+	if v.Confirm == "" { // a server of 0.7.0 has accepted a rekey without verification
 		next = cli.Linef("The new shares are now valid. Give each share to its new holder. Keep the old shares until %d new shares are verified:\n  %s", v.Threshold, holderCommand(c, "operator rekey verify"))
 	}
 	h := keyshare.Output{Out: out, Shares: v.Shares, Threshold: v.Threshold, Recipients: v.Recipients}
@@ -275,9 +275,8 @@ func rekeyVerify() *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify", Short: "Verify your new key share to complete a rekey", Args: cli.Positional(),
 		Long: `Verify your new key share to complete a rekey. Once the threshold number of new
-shares is verified, they replace the old shares. After a rekey without
-verification, the new shares are already valid, and verifying them clears the
-alarm.
+shares is verified, they replace the old shares. If an earlier release has
+replaced the shares without verification, verifying them clears the alarm.
 
 If no new shares await verification, the command reports whether your share is
 active, and exits with code 2.

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/internal/alarmid"
 )
 
 func operatorUnseal() *cobra.Command {
@@ -24,6 +25,9 @@ The command prompts for shares until the threshold is reached. Key holders can
 run it on different machines: enter your share, then press Ctrl-C, or press
 Enter to check the progress. In scripts, pass shares on standard input, one per
 line.
+
+The shares also approve the move of each node in CONCLAVE_ADDR that has a new
+address.
 
 No login is required, only a node address and the cluster's CA certificate,
 which "conclave operator init" writes next to the shares.`,
@@ -55,11 +59,31 @@ func (u *unsealing) run(c *cobra.Command) error {
 	if u.cluster, err = client.New(config); err != nil {
 		return err
 	}
+	u.Input = keyshare.NewInput(c, "cluster")
+	if err := u.unseal(c, config); err != nil {
+		return err
+	}
+	if u.expired {
+		if err := awaitCertificates(c, config); err != nil {
+			return err
+		}
+	}
+	return u.await(c)
+}
+
+func (u *unsealing) unseal(c *cobra.Command, config client.Config) error {
+	if moved := findMovedNodes(c, config); len(moved) > 0 {
+		return u.unsealMoved(c, moved)
+	}
 	status, err := u.cluster.Sys().Status(c.Context(), new(conclavev1.StatusRequest))
 	if err != nil {
 		return err
 	}
-	u.Input = keyshare.NewInput(c, "cluster")
+	if status.GetSealed() && alarmid.Has(status, alarmid.Move) { // it has just started
+		if moved := findMovedNodes(c, config); len(moved) > 0 {
+			return u.unsealMoved(c, moved)
+		}
+	}
 	u.Given, u.Needed = status.GetProgress(), status.GetThreshold()
 	if !status.GetInitialized() {
 		return errors.New("the cluster is not initialized; run `conclave operator init` on a node")
@@ -78,15 +102,7 @@ func (u *unsealing) run(c *cobra.Command) error {
 	for sealed && err == nil {
 		sealed, err = u.next(c)
 	}
-	if err != nil {
-		return err
-	}
-	if u.expired {
-		if err := awaitCertificates(c, config); err != nil {
-			return err
-		}
-	}
-	return u.await(c)
+	return err
 }
 
 // sealed reports whether shares are needed. A node that has the keys proves nothing: a replica or a

@@ -43,6 +43,8 @@ type upgradeStep struct {
 	Object    string `json:"object"`
 	Problem   string `json:"problem"`
 	Command   string `json:"command,omitempty"`
+	// isRequired says that the step cannot be accepted.
+	isRequired bool
 }
 
 const acceptSteps = "accept-upgrade-steps"
@@ -66,7 +68,8 @@ for stored objects and running programs that the upgrade breaks. It names each
 with its command.
 
 It exits with code 2 if the cluster is not ready, or if it names such an object
-and --accept-upgrade-steps is not set.`,
+and --accept-upgrade-steps is not set. That flag does not cover a rekey whose
+new key shares are not verified.`,
 		Example: "  conclave operator upgrade-check\n  conclave operator upgrade-check && apt-get install conclave",
 		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error {
 			check := new(conclavev1.UpgradeCheck)
@@ -103,7 +106,10 @@ func runsPreviousRelease(n *conclavev1.NodeStatus) bool {
 
 func (v *upgradeView) addSteps(steps []upgradeStep, accepted bool) {
 	v.Steps = steps
-	if len(steps) > 0 && !accepted {
+	if slices.ContainsFunc(steps, func(s upgradeStep) bool { return s.isRequired }) {
+		v.Ready = false
+		v.Problems = append(v.Problems, "new key shares are not verified; verify them and repeat this check")
+	} else if len(steps) > 0 && !accepted {
 		v.Ready = false
 		v.Problems = append(v.Problems, "upgrade steps are open; take them and repeat this check, or pass --"+acceptSteps)
 	}

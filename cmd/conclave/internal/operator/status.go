@@ -165,7 +165,7 @@ func statusFacts(c *cobra.Command, s *conclavev1.StatusResponse, passiveRole str
 	case slices.ContainsFunc(s.GetAlarmDetails(), func(a *conclavev1.Alarm) bool { return a.GetId() == "hold" }):
 		state = "serving only operators: see the alarm"
 	}
-	if v.Sealed && s.GetLeaderless() {
+	if v.Sealed && s.GetLeaderless() && !alarmid.Has(s, alarmid.Move) {
 		v.Leader = "none: unsealing requires a quorum; if quorum is permanently lost, see `conclave operator recover`"
 	}
 	f := cli.Facts{{"State", state}, {"Cluster", v.Cluster}, {"Node", v.Node}, {"Leader", v.Leader}}

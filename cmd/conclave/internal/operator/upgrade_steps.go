@@ -23,7 +23,7 @@ import (
 
 // stepChecks run in each namespace.
 var stepChecks = []func(context.Context, *stepSearch){
-	findLenientSchedules, findBroadDenies, findChangedRotationPolicies, findLosingTokens, findUnboundJWTRoles,
+	findUnverifiedShares, findLenientSchedules, findBroadDenies, findChangedRotationPolicies, findLosingTokens, findUnboundJWTRoles,
 }
 
 // stepSearch collects the upgrade steps of one namespace.

@@ -43,6 +43,15 @@ func TestLocalMySQLInPlaceNeedsAStep(t *testing.T) {
 	}
 }
 
+func TestUnverifiedSharesCannotBeAccepted(t *testing.T) {
+	t.Parallel()
+	v := upgradeView{Ready: true}
+	v.addSteps([]upgradeStep{{Object: "the schedule"}, {Object: "the key shares", isRequired: true}}, true)
+	if v.Ready {
+		t.Errorf("the check passes:\n%s", v.text())
+	}
+}
+
 func TestStepsFailTheCheckUntilTheyAreAccepted(t *testing.T) {
 	t.Parallel()
 	for _, accepted := range []bool{false, true} {

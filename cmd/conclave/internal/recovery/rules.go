@@ -36,7 +36,7 @@ const (
 var memberStates = map[string]string{"unreachable": silent, "sealed": sealedMember, "not ready": notReady}
 
 // explainNoLeader are the alarms that leave a node without a leader although all voters run.
-var explainNoLeader = []string{"duplicate", "disk-stall", "time"}
+var explainNoLeader = []string{"duplicate", "move", "disk-stall", "time"}
 
 // rule assigns kinds of problems, separated by spaces, to a procedure.
 type rule struct{ kinds, procedure, next string }
@@ -58,6 +58,7 @@ var rules = []rule{
 
 	// A node is unusable.
 	{"duplicate", repairNode, "stop the process that the cluster rejects, and do not remove the node"},
+	{"move", repairNode, "if you have moved the node, run the command that the cause names; otherwise stop the process at the new address"},
 	{"state", replaceNode, "if the other nodes serve, replace the node that differs and keep its old data directory; otherwise see " + guide + "#" + continueFromCopy},
 	{noCluster, replaceNode, "if this node had data, check that its disk is mounted, and replace the node only if the data is gone; a new node waits for a join or an init"},
 	{unauthenticated, replaceKeys, "log in again or renew your certificate; on a node, --data-dir shows the status without a login"},

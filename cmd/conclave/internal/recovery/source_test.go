@@ -22,11 +22,11 @@ var (
 	repository = os.DirFS("../../../..")
 	// forwardedIDs pass on an ID that the search finds elsewhere.
 	forwardedIDs = []string{
-		"cluster/alarms.go key", "cluster/sites.go key", "core/auditlog/auditsink/run.go key", "server/owncert.go id",
+		"cluster/alarms.go key", "cluster/sites.go key", "core/auditlog/auditsink/run.go key", "server/owncert.go id", "server/duplicates.go id",
 		"core/divergence.go alarm.ID", "core/operate/health/health.go alarm.ID",
 	}
 	// alarmMaps collect alarms by ID before they are raised.
-	alarmMaps = []string{"cluster/sites.go texts", "core/auditlog/auditsink/run.go alarms", "core/auditlog/auditsink/delivery.go all"}
+	alarmMaps = []string{"cluster/sites.go texts", "core/auditlog/auditsink/run.go alarms", "core/auditlog/auditsink/delivery.go all", "server/duplicates.go found"}
 )
 
 // raisedKinds returns the kinds of alarms in the server's source, each with a file that raises it.

@@ -92,8 +92,6 @@ def audit(s: Server) -> None:
 def rekey(s: Server) -> None:
     y = s.root.sys
     y.read_rekey_progress()
-    nonce = y.start_rekey()["nonce"]
-    s.settings["shares"] = y.rekey_multi(s["shares"], nonce)["keys"][:3]
     nonce = y.start_rekey(require_verification=True)["nonce"]
     y.rekey(s["shares"][0], nonce)
     y.read_rekey_progress()
