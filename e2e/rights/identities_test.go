@@ -54,6 +54,9 @@ func (s writeRole) expect(w *world) answer {
 	switch {
 	case s.delete:
 		old.gone = true
+		if e := w.known(s.space, "approle", s.name); e != nil && !s.token {
+			delete(e.aliases, "approle")
+		}
 		delete(roles, s.name)
 	case old == nil:
 		roles[s.name] = &role{terms: s.terms, token: s.token}
@@ -261,7 +264,7 @@ func (w *world) harmless(c caller, e *entity, s writeEntity) bool {
 	}
 	own := c.names
 	if c.token != nil {
-		own = w.policiesOf(c.token, c.token.entity)
+		own = w.policiesOf(c.token.without(w.lost(c.token)...), c.token.entity)
 	}
 	for _, p := range s.policies {
 		if slices.Contains(e.policies, p) {
@@ -270,7 +273,10 @@ func (w *world) harmless(c caller, e *entity, s writeEntity) bool {
 		speaks := func(r rule) bool { // of something else in the hands of others
 			return strings.Contains(r.path, "{{") && r.can&deny == 0 && (r.ends == 0 || w.now < r.ends)
 		}
-		if c.space != e.space || !slices.Contains(own, p) || slices.ContainsFunc(w.spaces[e.space].policies[p].rules, speaks) || !w.within(w.expand(e.space, p, nil, nil), c.rules) {
+		if c.space != e.space || !slices.Contains(own, p) || slices.ContainsFunc(w.spaces[e.space].policies[p].rules, speaks) {
+			return false
+		}
+		if given := w.expand(e.space, p, nil, nil); !w.within(given, c.rules) || !w.within(given, c.former) {
 			return false
 		}
 	}

@@ -26,6 +26,7 @@ var mutants = []string{
 	"children need no certificate",
 	"orphans are free of their maker's entity",
 	"renewals forget the role",
+	"tokens keep a removed policy",
 	"a bound token needs no certificate",
 	"a revoked certificate goes with its token",
 	"anybody gives any policy",

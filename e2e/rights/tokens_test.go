@@ -86,6 +86,9 @@ func (s createToken) expect(w *world) answer {
 	if !free && t.role == nil && !w.confined(c, t) || w.escapes(c, t) {
 		return verdict(false)
 	}
+	if bond := w.certificates[t.certificate]; bond != nil && !bond.revoked {
+		t.bond = bond
+	}
 	w.begin(t)
 	w.tokens[s.name] = t
 	return answer{outcome: done, detail: (t.ends - w.now).String()}
@@ -164,19 +167,17 @@ func (w *world) confined(c caller, t *token) bool {
 	}
 	// The policy default holds nobody back, and a token of a certificate may have it although the
 	// certificate does not.
-	bare := *t
-	bare.policies = slices.DeleteFunc(slices.Clone(t.policies), func(p string) bool { return p == "default" })
-	own, given := c.rules, w.rules(t, t.entity)
-	if c.token == nil {
-		given = w.rules(&bare, nil)
-	} else if len(bare.policies) == len(t.policies) {
-		less := *c.token
-		less.policies = slices.DeleteFunc(slices.Clone(c.names), func(p string) bool { return p == "default" })
-		own = w.rules(&less, less.entity)
+	own, former, names, given := c.rules, c.former, c.names, w.rules(t.without("default"), nil)
+	if c.token != nil {
+		names, given = c.token.policies, w.rules(t, t.entity)
+	}
+	if c.token != nil && slices.Contains(c.names, "default") && !slices.Contains(t.policies, "default") {
+		less := c.token.without("default")
+		own, former = w.rules(less.without(w.lost(c.token)...), less.entity), w.rules(less, less.entity)
 	}
 	kept := w.policiesOf(t, t.entity)
-	left := slices.DeleteFunc(slices.Clone(c.names), func(p string) bool { return slices.Contains(kept, p) })
-	return w.within(given, own) && (t.entity == nil || !w.mayRestrain(t.space, left, given) && !w.mayCome(t.space, kept, left))
+	left := slices.DeleteFunc(slices.Clone(names), func(p string) bool { return slices.Contains(kept, p) })
+	return w.within(given, own) && w.within(given, former) && (t.entity == nil || !w.mayRestrain(t.space, left, given) && !w.mayCome(t.space, kept, left))
 }
 
 // escapes says whether a new token lacks the entity of its maker, of which a policy speaks that
@@ -420,6 +421,9 @@ func (s revoke) expect(w *world) answer {
 	}
 	c, ok := w.enter(by, t.space)
 	if !ok || !w.may(c, t.space, ask{path: "auth/token/revoke-self", can: update, parameters: fields{}.parameters()}) {
+		return verdict(false)
+	}
+	if s.orphans && !s.self && len(w.lost(t)) > 0 {
 		return verdict(false)
 	}
 	if s.orphans {

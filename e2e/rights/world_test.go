@@ -98,6 +98,7 @@ type token struct {
 	// A token ends with what it was made with: each of these that there is.
 	parent *token
 	maker  *certificate
+	bond   *certificate
 	role   *role
 	entity *entity
 	// said are the aliases of external groups that the auth method has put it into.
@@ -121,12 +122,38 @@ func (w *world) works(t *token) bool {
 		return w.broken("a token outlives its parent")
 	case t.maker != nil && !w.valid(t.maker):
 		return w.broken("a token outlives the certificate that made it")
+	case t.bond != nil && t.bond.revoked && !w.broken("a revoked certificate goes with its token"):
+		return false
 	case t.role != nil && t.role.gone:
 		return w.broken("a token outlives its role")
 	case t.entity != nil && t.entity.gone:
 		return w.broken("a token outlives its entity")
 	}
 	return true
+}
+
+// lost are the policies of a token that its role or its parent no longer has.
+func (w *world) lost(t *token) []string {
+	return slices.DeleteFunc(slices.Clone(t.policies), func(p string) bool {
+		withParent := t.parent != nil && !t.listed && slices.Contains(w.lost(t.parent), p)
+		return !withParent && t.role.stillGives(t, p) || w.broken("tokens keep a removed policy")
+	})
+}
+
+func (r *role) stillGives(t *token, p string) bool {
+	switch {
+	case r == nil:
+		return true
+	case !r.token:
+		return slices.Contains(r.policies, p) || p == "default" && !r.bare
+	}
+	return r.gives(p) && (p == "default" || !t.listed || r.allowed != nil)
+}
+
+// without returns a token that lacks some policies.
+func (t token) without(policies ...string) *token {
+	t.policies = slices.DeleteFunc(slices.Clone(t.policies), func(p string) bool { return slices.Contains(policies, p) })
+	return &t
 }
 
 // certificate is one that the cluster has issued.
@@ -210,6 +237,8 @@ type caller struct {
 	root  bool
 	space string
 	rules []rule
+	// former are the rules of a token with the policies that it has lost. Both must allow a call.
+	former []rule
 	// names are the policies of the token or certificate itself.
 	names       []string
 	token       *token
@@ -245,7 +274,8 @@ func (w *world) enter(o who, at string) (c caller, ok bool) {
 	if t.limited {
 		t.uses--
 	}
-	return caller{space: t.space, rules: w.rules(t, t.entity), names: t.policies, token: t}, open
+	kept := t.without(w.lost(t)...)
+	return caller{space: t.space, rules: w.rules(kept, t.entity), former: w.rules(t, t.entity), names: kept.policies, token: t}, open
 }
 
 func (w *world) enterWithCertificate(o who) (c caller, ok bool) {
@@ -260,6 +290,7 @@ func (w *world) enterWithCertificate(o who) (c caller, ok bool) {
 	for _, name := range own.policies {
 		c.rules = append(c.rules, w.expand("", name, nil, nil)...)
 	}
+	c.former = c.rules
 	return c, true
 }
 
@@ -346,7 +377,7 @@ func (w *world) may(c caller, at string, a ask) bool {
 	}
 	path, ok := seen(c.space, at, a.path)
 	a.path = path
-	return ok && w.allows(c.rules, a)
+	return ok && w.allows(c.rules, a) && w.allows(c.former, a)
 }
 
 // usual is where calls come from when nothing is said.

@@ -31,6 +31,29 @@ func TestKVAgainstTheRelease(t *testing.T) {
 	}
 }
 
+func TestTokensAgainstTheRelease(t *testing.T) {
+	testsize.Bench(t)
+	current, released := startCluster(t, harness.Options{Nodes: 1}), harness.Start(t, harness.Options{Nodes: 1, Build: newestRelease})
+	now, before := conclave(t, current, current.Leader()).byToken(), conclave(t, released, released.Leader()).byToken()
+	for _, kind := range []string{"a login with a role", "token create"} {
+		a, b := now[kind], before[kind]
+		reads := inTurns(t, 12, time.Second/2, a.way(a.read, mostClients), b.way(b.read, mostClients))
+		harness.Figure(t, "HTTP reads by 64 clients from two clusters of one node with 10,000 secrets, in twelve turns of 0.5 s; the created token is a child of the login's",
+			"CPU at most 1.05", "against the newest release, a read with a token from %s has %s", kind, compared(reads))
+	}
+}
+
+// byToken returns the system as the holders of a login's token and of its child see it.
+func (s *system) byToken() map[string]*system {
+	operator, login := *s, *s
+	operator.token = s.root
+	operator.must("POST", "auth/approle/role/app", `{"token_ttl": "2h"}`)
+	login.token = s.must(s.login.method, s.login.path, "%s", s.login.body).Auth.ClientToken
+	child := login
+	child.token = login.must("POST", "auth/token/create", `{"policies": ["app"], "ttl": "1h"}`).Auth.ClientToken
+	return map[string]*system{"a login with a role": &login, "token create": &child}
+}
+
 func compared(m []load.Measurement) string {
 	return fmt.Sprintf("server CPU %.3f (%.0f µs against %.0f µs) and p50 %.3f (%s against %s)",
 		m[0].CPU/m[1].CPU, m[0].CPU, m[1].CPU, float64(m[0].P50)/float64(m[1].P50), milliseconds(m[0].P50), milliseconds(m[1].P50))
