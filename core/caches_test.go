@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -77,6 +78,10 @@ func useCaches(w *scenario.Workload, in *scenario.Stage) {
 	r.Certificate, r.Token = pair.Certificate, ""
 	_, _ = in.Do(r)
 	in.MountPKI()
+	root, _ := state.From(w.Node.FSM.State())
+	for _, search := range w.Services.Tokens.Domain().Tidy {
+		search.Find(root, w.Node.Now())
+	}
 	w.Core.ParseMountTable()
 	w.Core.AWSSessions.RememberLogin(awssession.LoginID{}, token)
 }

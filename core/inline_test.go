@@ -164,25 +164,25 @@ func TestBindingToACertificateIsInherited(t *testing.T) {
 	r.Certificate, r.Token, r.Remote = own.Certificate, parent, "10.0.0.1:1"
 	w.Expect(fault.Denied, r, "a token for another certificate")
 
-	renewals := func(want fault.Kind) {
-		t.Helper()
-		for name, x := range bound {
-			if name == "a batch child's" {
-				continue
-			}
-			if _, err := call(x, own, engine.Write, "auth/token/renew-self", "{}"); want == 0 && err != nil || want != 0 && !fault.Is(err, want) {
-				t.Errorf("renewal of %s: %v", name, err)
-			}
-			for who, by := range map[string]string{"a token that needs no certificate": free, "an operator": w.Init.RootToken} {
-				if _, err := call(by, nil, engine.Write, "auth/token/renew", `{"token": "`+x+`"}`); !fault.Is(err, fault.Denied) {
-					t.Errorf("%s renews %s: %v", who, name, err)
-				}
+	for name, x := range bound {
+		if name == "a batch child's" {
+			continue
+		}
+		if _, err := call(x, own, engine.Write, "auth/token/renew-self", "{}"); err != nil {
+			t.Errorf("renewal of %s: %v", name, err)
+		}
+		for who, by := range map[string]string{"a token that needs no certificate": free, "an operator": w.Init.RootToken} {
+			if _, err := call(by, nil, engine.Write, "auth/token/renew", `{"token": "`+x+`"}`); !fault.Is(err, fault.Denied) {
+				t.Errorf("%s renews %s: %v", who, name, err)
 			}
 		}
 	}
-	renewals(0)
 	w.Must(engine.Write, "auth/cert/crls/ca", &conclavev1.CertCRL{Crl: w.CA.Revoke(1, own)})
-	renewals(fault.Unauthenticated)
+	for name, x := range bound {
+		if _, err := call(x, own, engine.Read, "secret/data/app/db", ""); !fault.Is(err, fault.Unauthenticated) {
+			t.Errorf("%s with a revoked certificate: %v", name, err)
+		}
+	}
 }
 
 func TestProofsEnd(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/credential/imports"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -42,9 +43,9 @@ func (c *call) login(a *attempt, op *Op, call *engine.Call) (proto.Message, erro
 }
 
 // releaseAliases removes the alias of a user that a request has deleted, and records the team roles
-// that end with it.
+// that end with it. An import from Vault copies and prunes aliases itself.
 func (c *call) releaseAliases(a *attempt, m *mount.Mount, call *engine.Call) error {
-	if !m.Method {
+	if !m.Method || imports.IsImporter(a.tx.View, c.identity, a.now) {
 		return nil
 	}
 	released, err := c.core.identities.ReleaseAliases(call, m, func(record string) uint64 { return token.EndedAt(a.tx.View, record) })

@@ -153,7 +153,7 @@ func TestLoginsThatHaveNotHappened(t *testing.T) {
 		`auth/provider/role/any \[read] role; if .*metadata.project is "shop"`, `group:sre \[read] group sre in staff`)
 }
 
-func TestTokensKeepTheirPoliciesUntilTheEntityIsDisabled(t *testing.T) {
+func TestTokensAreListedWithTheirRemainingPolicies(t *testing.T) {
 	t.Parallel()
 	s := setUpAccess(t)
 	s.Secret("db", "web", "prod")
@@ -161,7 +161,9 @@ func TestTokensKeepTheirPoliciesUntilTheEntityIsDisabled(t *testing.T) {
 	entity := s.AppRole("app").JSON(engine.Read, "auth/token/lookup-self", "")["entity_id"]
 	expectAccess(s, "secret/db", `app \[read]`)
 	s.Write("auth/approle/role/app", `{"token_policies": ["other"]}`)
-	expectAccess(s, "secret/db", `token:\w+ \[read]`)
+	expectAccess(s, "secret/db")
+	s.Write("auth/approle/role/app", `{"token_policies": ["app", "other"]}`)
+	expectAccess(s, "secret/db", `app \[read]`, `token:\w+ \[read]`)
 	s.Write(fmt.Sprint("identity/entity/id/", entity), `{"disabled": true}`)
 	expectAccess(s, "secret/db")
 }

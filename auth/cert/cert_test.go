@@ -437,6 +437,16 @@ func FuzzList(f *testing.F) {
 	})
 }
 
+func FuzzChain(f *testing.F) {
+	f.Add("0a1b/12345")
+	f.Add("0a1b/")
+	f.Fuzz(func(t *testing.T, text string) {
+		if id, ok := parseID(text); ok && len(id.KeyID) == 0 {
+			t.Fatal("an empty key ID would match every CA without one")
+		}
+	})
+}
+
 func FuzzExtension(f *testing.F) {
 	f.Add("1.3.6.1.4.1.1:value*")
 	f.Add("hex:2.5.29.17:3082")

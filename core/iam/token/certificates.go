@@ -2,6 +2,7 @@ package token
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"strings"
@@ -40,7 +41,7 @@ func (s *Store) isChainRevoked(v *state.View, origin, chain string) (bool, error
 		return false, nil
 	}
 	m, _, err := s.methodOf(v, origin)
-	if err != nil || m == nil {
+	if err != nil || m == nil || m.Engine.Auth.Certificates == nil {
 		return false, err
 	}
 	return m.Engine.Auth.Certificates.Revoked(m.Call(v.Begin(false), time.Time{}), chain)
@@ -110,5 +111,5 @@ func (s *Store) isUncertified(tx *state.Tx, path, origin string) (bool, error) {
 	if err != nil || isBondRevoked(tx, r) {
 		return err == nil, err
 	}
-	return s.isChainRevoked(tx.View, origin, s.chainOf(tx.View, origin, r))
+	return s.isChainRevoked(tx.View, cmp.Or(r.CertifiedBy, origin), s.chainOf(tx.View, origin, r))
 }

@@ -30,7 +30,7 @@ func (s *Store) confine(v *state.View, caller *access.Caller, r *peerv1.TokenRec
 		return fault.New(fault.Denied, "the token would be bound to a different client certificate than its creator's token; use a token role to allow this")
 	}
 	if len(caller.Certificate) > 0 && caller.Namespace == v.Namespace() {
-		r.CertifiedBy = caller.Certifier
+		r.CertifiedBy, r.Chain = caller.Certifier, caller.Chain
 	}
 	if caller.Namespace != v.Namespace() { // then it has the policy default alone, which is everybody's
 		return nil

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -70,7 +71,7 @@ func (s *Store) remainderOf(tx *state.Tx, r *peerv1.TokenRecord, origin string, 
 	chain := s.chainOf(tx.View, origin, r)
 	left.certified = above.certified || chain != ""
 	if left.revoked = above.revoked || isBondRevoked(tx, r); !left.revoked {
-		left.revoked, err = s.isChainRevoked(tx.View, origin, chain)
+		left.revoked, err = s.isChainRevoked(tx.View, cmp.Or(r.CertifiedBy, origin), chain)
 	}
 	return left, err
 }

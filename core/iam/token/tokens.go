@@ -364,11 +364,12 @@ type Index struct {
 	Parent, Origin, ImportSource string
 	// Entity is empty for a token without one, and for one that a release before 0.6.0 has stored.
 	Entity string
-	// Bonded says that the record has a bond.
+	// Bonded says that the token ends with a certificate that neither its parent nor its origin
+	// leads to.
 	Bonded bool
 }
 
-// bondedMark is the engine.Index.Version of a token with a bond.
+// bondedMark is the engine.Index.Version of a Bonded token.
 const bondedMark = 1
 
 // IndexOf decodes the index of a token.
@@ -389,7 +390,8 @@ func (x Index) Encode(expires int64) engine.Index {
 func put(tx *state.Tx, path string, r *peerv1.TokenRecord, expires int64, parent, origin string) error {
 	r = proto.CloneOf(r)
 	r.Parent, r.Origin = "", ""
-	return state.WriteIndexed(tx, path, r, Index{parent, origin, r.ImportSource, r.EntityId, r.Bond != ""}.Encode(expires))
+	bonded := r.Bond != "" || parent == "" && r.CertifiedBy != "" && r.Chain != ""
+	return state.WriteIndexed(tx, path, r, Index{parent, origin, r.ImportSource, r.EntityId, bonded}.Encode(expires))
 }
 
 // maxTokenMetadata is for all fields together. One alone may be long: a provider's list of groups.

@@ -3,13 +3,13 @@ package operator
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 // This file reads the roles and users for upgrade_tokens.go.
@@ -37,7 +37,10 @@ func (r *tokenSource) gives(name string) bool {
 		return isImplied || slices.ContainsFunc(r.Policies, func(given string) bool { return strings.EqualFold(given, name) })
 	}
 	matches := func(exact, globs []string) bool {
-		return slices.Contains(exact, name) || slices.ContainsFunc(globs, func(glob string) bool { return engine.Glob(glob, name) })
+		return slices.Contains(exact, name) || slices.ContainsFunc(globs, func(glob string) bool {
+			matched, _ := regexp.MatchString("^"+strings.ReplaceAll(regexp.QuoteMeta(glob), `\*`, ".*")+"$", name) // it is quoted
+			return matched
+		})
 	}
 	isAllowed := matches(r.Allowed, r.AllowedGlob) || name != "default" && !r.lists()
 	return (isImplied || isAllowed) && !matches(r.Disallowed, r.DisallowedGlob)
