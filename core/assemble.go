@@ -158,6 +158,7 @@ func (c *Core) buildOperate() {
 	c.snapshots = snapshot.New(snapshot.Parts{
 		Host: c.host, Mounts: c.mounts, WriteState: cfg.FSM.Save, Kinds: c.Kinds, Ring: c.ring,
 		LeastTerm: c.cutoffs.LeastTerm, Full: cfg.Full, Scratch: cfg.Scratch, Guard: c.guard,
+		Entry: inventory.EntryIn, IsRevoked: inventory.IsProvenRevokedIn,
 	})
 	c.namespaces = namespace.New(c.host, c.mounts, c.authority, c.backups.Holding, c.snapshots.Unpark)
 	c.terms = ceremony.NewTerms(c.host, c.authority, func() ceremony.Ring { return c.unsealer.Keys() })

@@ -86,9 +86,6 @@ func (c *call) checkOutcome(a *attempt) error {
 	if err := c.core.variables.CheckNeeded(a.tx, a.now, a, c.request.Remote); err != nil {
 		return err
 	}
-	if c.request.instead != nil { // an operator can have restored the value's issuer too
-		return nil
-	}
 	return c.core.inventory.CheckRevived(a.tx, a.now)
 }
 

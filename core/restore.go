@@ -27,6 +27,9 @@ import (
 // snapshot.RestorePath. Any node verifies; a restore goes to the leader.
 func (c *Core) RestoreSnapshot(ctx context.Context, r *Request, in *snapshot.Request) (*conclavev1.RestoreSnapshotResponse, error) {
 	r.Approval = approval.Options{} // an approver could not see the snapshot
+	if r.Namespace != "" {          // it is the scope, and the route is in the root namespace
+		in.Namespace, r.Namespace = strings.TrimSuffix(r.Namespace+"/"+in.Namespace, "/"), ""
+	}
 	if !in.Verify && !c.node.IsLeader() && !r.forwarded {
 		if out, o, err := c.relayRestore(ctx, r, in); o != outcomeBecameLeader {
 			return out, err

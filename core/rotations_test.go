@@ -77,12 +77,12 @@ func TestArchiveIsSavedBeforeTheChange(t *testing.T) {
 	var before []string
 	d.Before = func() { before = scenario.FilesIn(t, dir) }
 	s.Op(engine.Write, "safe/turn/saved", "")
-	if len(before) != 1 {
+	if len(before) != 2 {
 		t.Errorf("the archives before the change are %v", before)
 	}
 	s.Advance(time.Second) // archives are named by their time
 	s.Op(engine.Write, "safe/turn/saved", "")
-	if len(before) != 2 {
+	if len(before) != 3 {
 		t.Errorf("the archives before the second change are %v", before)
 	}
 }

@@ -117,7 +117,8 @@ type Restorer struct {
 	Compare func(call *Call, saved *Record) (Difference, error)
 	// Admit rejects a value that the caller may not write. It can be nil.
 	Admit func(call *Call, saved *Record) error
-	// Apply makes the saved value the current one.
+	// Apply makes the saved value the current one, and keeps all others. It can be nil if Compare
+	// always reports Replaces.
 	Apply func(call *Call, saved *Record) error
 	// Request returns the ordinary write with the same effect, by its path in the mount. The
 	// restore of a single secret is authorized and audited as that write.
@@ -131,7 +132,7 @@ type Difference struct {
 	Same, Empty bool
 	// Deleted says that the secret has no current value now.
 	Deleted bool
-	// Replaces says that Apply keeps no version with the current value.
+	// Replaces says that the secret keeps no history, so Apply must not be called.
 	Replaces bool
 	// Destroyed says that the saved version was destroyed after the snapshot, or may have been.
 	Destroyed bool

@@ -7,16 +7,16 @@ import (
 
 // ScanSnapshot verifies the checksums and the digest of a snapshot in constant memory, but not its
 // signature. Visit gets each record in the order of the names and must copy what it keeps. The
-// records are only known to be intact when ScanSnapshot succeeds.
-func ScanSnapshot(snapshot io.Reader, visit func(Name, Record) error) error {
+// records are only known to be intact when ScanSnapshot succeeds. It returns the state's index.
+func ScanSnapshot(snapshot io.Reader, visit func(Name, Record) error) (index uint64, err error) {
 	r := bufio.NewReader(snapshot)
 	h, err := readHeader(r, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var total sum
 	hasher := newHasher()
-	return h.scan(r, &total, func(name Name, record Record) error {
+	return h.index, h.scan(r, &total, func(name Name, record Record) error {
 		hasher.add(&total, name, &record)
 		return visit(name, record)
 	})

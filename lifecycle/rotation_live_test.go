@@ -6,6 +6,7 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -64,9 +65,18 @@ func TestAWrittenBackPasswordKeepsItsProofUntilACheck(t *testing.T) {
 	t.Parallel()
 	withSchedule(t, "kv restore", func(s *scheduled) {
 		m := newModel(s, "database", "first-password")
-		saved := m.Snapshot()
+		var saved *engine.Record
+		m.CommitDirectly(func(tx *state.Tx) (err error) {
+			kv, _ := m.Services.Mounts.Of(tx.View, "secret/"+modelSecret)
+			saved, _, err = tx.Get(kv.Prefix + modelSecret)
+			tx.Put(kv.Prefix+modelSecret, saved)
+			return err
+		})
 		m.settle()
-		m.MustRestore(&snapshot.Request{Secret: "secret/" + modelSecret}, saved)
+		m.CommitDirectly(func(tx *state.Tx) error { // as "kv restore" of 0.7.0 did
+			kv, _ := m.Services.Mounts.Of(tx.View, "secret/"+modelSecret)
+			return kv.Engine.Restorer.Apply(&engine.Call{Path: modelSecret, Now: m.Node.Now(), Tx: tx.Below(kv.Prefix)}, saved)
+		})
 		m.expect(m.listed(), "status:rotation-failed", "version 1, which its issuer has rejected")
 		m.issuer.accepted[""] = "first-password" // an administrator resets it
 		for m.work(true, true) {
@@ -75,14 +85,18 @@ func TestAWrittenBackPasswordKeepsItsProofUntilACheck(t *testing.T) {
 	})
 }
 
-// An undelete and a rollback made a password current that a worker had seen rejected.
+// A restore, an undelete and a rollback made a password current that a worker had seen rejected.
 func TestARevokedPasswordDoesNotComeBack(t *testing.T) {
 	t.Parallel()
 	for _, rotator := range []string{"database", "database/overlap", "vendor"} {
 		withSchedule(t, rotator, func(s *scheduled) {
 			const data, revoked = "secret/data/" + modelSecret, "version 1 of secret/" + modelSecret + " is revoked"
 			m := newModel(s, rotator, "first-password")
+			saved := m.Snapshot()
 			m.settle()
+			_, err := m.RestoreWith(&snapshot.Request{Secret: "secret/" + modelSecret}, saved)
+			m.expect(err, "in the snapshot is revoked")
+			m.expect(m.MustRestore(&snapshot.Request{IncludeDestroyed: true}, saved), "in the snapshot is revoked")
 			m.Rejects(engine.Write, "secret/undelete/"+modelSecret, `{"versions": [1]}`, revoked)
 			m.Rejects(engine.Patch, data, `{"data": {"value": "first-password"}}`, revoked)
 			m.Op(engine.Delete, modelSchedule, "")
@@ -138,8 +152,8 @@ func TestRestoreOfOneSecretNamesItsPendingValue(t *testing.T) {
 	withSchedule(t, "script", func(s *scheduled) {
 		s.take("create set", &stepReport{})
 		saved := s.Snapshot()
-		s.take("test finish", &stepReport{OldRejected: true})
-		service{s.Stage}.expect(s.MustRestore(&snapshot.Request{Secret: "secret/" + shopKey}, saved), "pending value", "--sql")
+		other := scenario.NewWithID(s.TB, "othercluster").Unseal()
+		service{s.Stage}.expect(other.MustRestore(&snapshot.Request{Secret: "secret/" + shopKey, Shares: s.Init.Shares}, saved), "pending value", "--sql")
 	})
 }
 

@@ -39,7 +39,7 @@ func TestEveryQuestionHasAScript(t *testing.T) {
 	root, covered := rootCommand(), map[string]bool{}
 	for _, script := range must(filepath.Glob(questionScripts + "/*.txtar")) {
 		for line := range strings.Lines(string(must(os.ReadFile(script)))) {
-			if words := strings.Fields(line); len(words) > 1 && (words[0] == "asks" || words[0] == "keeps") {
+			if words := strings.Fields(line); len(words) > 1 && words[0] == "asks" {
 				c, _, _ := root.Find(words[1:])
 				covered[c.CommandPath()] = true
 			}
@@ -56,10 +56,8 @@ func TestEveryQuestionHasAScript(t *testing.T) {
 // Where a person was asked, a script proceeded.
 //
 // In these scripts, "asks ARGUMENT..." runs conclave without a terminal. The command must name
-// --yes, exit with code 1, and change neither a cluster nor a file. "keeps ARGUMENT..." is for a
-// question that follows a command's own change: the command must succeed, name --yes, and keep
-// every file. "capture NAME PATTERN" sets a variable to a group in the last output, and "stop-n2"
-// stops a node.
+// --yes, exit with code 1, and change neither a cluster nor a file. "capture NAME PATTERN" sets a
+// variable to a group in the last output, and "stop-n2" stops a node.
 func TestScriptsAreRejectedAtEveryQuestion(t *testing.T) {
 	t.Parallel()
 	for _, script := range must(filepath.Glob(questionScripts + "/*.txtar")) {
@@ -82,7 +80,7 @@ func TestScriptsAreRejectedAtEveryQuestion(t *testing.T) {
 					return errors.Join(key, operatorHome(e, cluster))
 				},
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
-					"asks": asks, "keeps": keeps, "capture": capture, "await": await(t), "expand": expand,
+					"asks": asks, "capture": capture, "await": await(t), "expand": expand,
 					"stop-n2": func(*testscript.TestScript, bool, []string) { cluster.StopNode(1) },
 				},
 			})
@@ -101,20 +99,6 @@ func asks(s *testscript.TestScript, _ bool, args []string) {
 	}
 	if diff := cmp.Diff(changes, auditedChanges(s)) + cmp.Diff(files, workFiles(s)); diff != "" {
 		s.Fatalf("the command made changes before its question:\n%s", diff)
-	}
-}
-
-func keeps(s *testscript.TestScript, _ bool, args []string) {
-	before := workFiles(s)
-	s.Check(s.Exec("conclave", args...))
-	if !strings.Contains(s.ReadFile("stderr"), "add --yes") {
-		s.Fatalf("the command did not reach its question")
-	}
-	after := workFiles(s)
-	for name, content := range before {
-		if after[name] != content {
-			s.Fatalf("the command changed %s", name)
-		}
 	}
 }
 

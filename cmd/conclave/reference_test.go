@@ -280,6 +280,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'scan' | The scan is incomplete, and '--allow-incomplete' is not set. |
 | 'env find' | An environment that your policies let you search was skipped, and '--allow-incomplete' is not set. |
 | 'import' from another store | Some items cannot be imported, and '--allow-incomplete' is not set. |
+| 'operator snapshot restore' | Secrets, mounts or namespaces are left out, and '--allow-incomplete' is not set. |
 | 'operator snapshot export' | Keys, namespaces or unknown records are left out, and '--allow-incomplete' is not set. |
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, a node has not confirmed it, or a target is failed, manual or residual. |

@@ -3,7 +3,6 @@ package scenarios_test
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -18,19 +17,19 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
-// scheduleTo sets an hourly schedule that keeps one snapshot in a store. More are further fields.
-func scheduleTo(s *scenario.Stage, store *tests3.Store, more string) {
-	s.Helper()
-	s.Op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(
-		`{"interval_seconds": 3600, "keep": 1, "endpoint": %q, "ca": %q, "region": %q, "bucket": %q, "access_key_id": %q, "secret_access_key": %q, "allow_loopback": true%s}`,
-		store.URL, store.CA, tests3.Region, tests3.Bucket, tests3.KeyID, tests3.SecretKey, more))
+// scheduleTo returns an hourly schedule that keeps one snapshot in a store.
+func scheduleTo(store *tests3.Store) *conclavev1.BackupSchedule {
+	return &conclavev1.BackupSchedule{
+		IntervalSeconds: 3600, Keep: 1, Endpoint: store.URL, Ca: store.CA, Region: tests3.Region, Bucket: tests3.Bucket,
+		AccessKeyId: tests3.KeyID, SecretAccessKey: tests3.SecretKey, AllowLoopback: true,
+	}
 }
 
 // hangUpload starts the backup job, and returns when its upload hangs.
 func hangUpload(t *testing.T) (s *scenario.Stage, stop func(), ended <-chan struct{}) {
 	s = scenario.New(t).Unseal()
 	store := tests3.Start(t, tests3.Settings{Hang: true})
-	scheduleTo(s, store, "")
+	s.InitSchedule(scheduleTo(store))
 	stop, ended = runBackupJob(s)
 	testwait.Eventually(t, func() error {
 		if store.Hung() == 0 {
@@ -63,8 +62,8 @@ func TestNewScheduleCancelsHangingUpload(t *testing.T) {
 	t.Parallel()
 	s, stop, ended := hangUpload(t)
 	directory := t.TempDir()
-	s.ScheduleSnapshots(directory, 1)
-	testwait.Within(t, beforeAnyTimeout, s.HasSnapshotFiles(directory, 1, 0))
+	scheduleEvery(s, "1h", 1, directory)
+	testwait.Within(t, beforeAnyTimeout, s.HasSnapshotFiles(directory, 2, 0))
 	stop()
 	<-ended
 }
@@ -75,7 +74,7 @@ func TestBucketWithObjectLock(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	until := s.Node.Clock.Add(3 * time.Hour).Truncate(time.Second)
 	store := tests3.Start(t, tests3.Settings{LockedUntil: until})
-	scheduleTo(s, store, "")
+	s.InitSchedule(scheduleTo(store))
 	backUp(s, 0)
 	if names := backUp(s, time.Hour); len(names) != 2 || len(store.Versions()) != 2 {
 		t.Fatalf("while the first snapshot is locked, the list has %v and the bucket %v", names, store.Versions())
@@ -93,7 +92,7 @@ func TestBucketWithObjectLock(t *testing.T) {
 func TestVersionedBucket(t *testing.T) {
 	t.Parallel()
 	s, store := scenario.New(t).Unseal(), tests3.Start(t, tests3.Settings{Versioned: true})
-	scheduleTo(s, store, "")
+	s.InitSchedule(scheduleTo(store))
 	backUp(s, 0)
 	if names := backUp(s, time.Hour); len(names) != 1 || !slices.Equal(store.Versions(), names) {
 		t.Fatalf("the list has %v, and the bucket %v", names, store.Versions())
@@ -118,7 +117,9 @@ func TestVersionedBucket(t *testing.T) {
 func TestFetchWithTemporaryCredentials(t *testing.T) {
 	t.Parallel()
 	s, store := scenario.New(t).Unseal(), tests3.Start(t, tests3.Settings{SessionToken: "temporary"})
-	scheduleTo(s, store, `, "session_token": "temporary"`)
+	schedule := scheduleTo(store)
+	schedule.SessionToken = "temporary"
+	s.InitSchedule(schedule)
 	name := backUp(s, 0)[0]
 	if shown := backupStatus(s); shown.Schedule.SessionToken != "" || len(shown.Advice) != 0 {
 		t.Errorf("the schedule is shown as %v", shown)

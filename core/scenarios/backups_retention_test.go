@@ -96,20 +96,20 @@ func TestRotationsDoNotDisplaceScheduledSnapshots(t *testing.T) {
 func TestScheduleChangeKeepsSnapshots(t *testing.T) {
 	t.Parallel()
 	s, directory := scenario.New(t).Unseal(), t.TempDir()
-	scheduleEvery(s, "24h", 100, directory)
+	s.InitSchedule(&conclavev1.BackupSchedule{IntervalSeconds: 24 * 3600, Keep: 100, Directory: directory})
 	backUp(s, 0)
 	backUp(s, 24*time.Hour)
 	before := backUp(s, 24*time.Hour)
 	s.Advance(2 * time.Hour)
 	scheduleEvery(s, "1h", 1, directory)
-	if after := backUp(s, 0); !slices.Equal(after[1:], before) || len(scenario.FilesIn(t, directory)) != 4 {
+	if after := backUp(s, 0); !slices.Equal(after[2:], before) || len(scenario.FilesIn(t, directory)) != 5 {
 		t.Fatalf("the snapshots were %v, and are %v", before, after)
 	}
 	if n := backupStatus(s).Retained; n != 3 {
 		t.Errorf("%d snapshots are reported as retained", n)
 	}
 	s.Op(engine.Write, "sys/snapshots/prune", "")
-	if after := backUp(s, 0); len(after) != 1 || len(scenario.FilesIn(t, directory)) != 1 || backupStatus(s).Retained != 0 {
+	if after := backUp(s, 0); len(after) != 2 || len(scenario.FilesIn(t, directory)) != 2 || backupStatus(s).Retained != 0 {
 		t.Errorf("after pruning, the snapshots are %v", after)
 	}
 }
@@ -128,7 +128,7 @@ func TestRekeyMakesSnapshotDue(t *testing.T) {
 	if out, err := scenario.New(t).Unseal().Restore(snapshot, true, shares...); err != nil || !out.Opened {
 		t.Fatalf("the newest snapshot does not open with the new shares: %v", err)
 	}
-	if all := s.ScheduledSnapshots(); len(all) != 2 || all[0].ShareGeneration != 2 || all[1].ShareGeneration != 1 {
+	if all := s.ScheduledSnapshots(); len(all) != 3 || all[0].ShareGeneration != 2 || all[1].ShareGeneration != 1 {
 		t.Errorf("the list is %v", all)
 	}
 }

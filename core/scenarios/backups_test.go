@@ -1,7 +1,6 @@
 package scenarios_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -129,11 +128,6 @@ func TestSchedulesAreRefused(t *testing.T) {
 		if _, err := s.As("", engine.Write, "sys/snapshots/schedule", input); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "xyz") {
 			t.Errorf("%s: %v", input, err)
 		}
-	}
-	s.Op(engine.Write, "sys/snapshots/schedule", in("https://"+host, `, "allow_loopback": true`))
-	text, err := json.Marshal(s.Op(engine.Read, "sys/snapshots/schedule", ""))
-	if err != nil || strings.Contains(string(text), "xyz") || !strings.Contains(string(text), host) {
-		t.Errorf("the schedule is shown as %s, %v", text, err)
 	}
 }
 

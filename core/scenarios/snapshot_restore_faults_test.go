@@ -95,8 +95,9 @@ func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 	s := scenario.New(t).Unseal()
 	for at, value := range map[*scenario.Stage]string{other: "foreign", s: "genuine"} {
 		at.Op(engine.Write, "sys/mounts/plain", `{"type": "kv-v1"}`)
-		at.Op(engine.Write, "plain/db", `{"password": "`+value+`"}`)
+		at.Must(engine.Write, "secret/data/db", scenario.Put("db", value))
 	}
+	other.Op(engine.Write, "plain/db", `{"password": "foreign"}`)
 	other.Must(engine.Write, "secret/data/pay/key", scenario.Put("pay/key", "foreign"))
 	file := other.Snapshot()
 	const mayRestore = `path "sys/snapshot/restore" { capabilities = ["update", "sudo"] }` + "\n"
@@ -107,8 +108,10 @@ func TestRestoreOfOneSecretNeedsThePermissionToWriteIt(t *testing.T) {
 		{"secret/pay/key", "secret/data/pay/key", "", false},
 		{"secret/pay/key", "secret/data/pay/key", `path "secret/data/pay/key" { capabilities = ["update"] }`, false},
 		{"secret/pay/key", "secret/data/pay/key", `path "secret/data/pay/key" { capabilities = ["create"] }`, true},
-		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["create"] }`, false},
-		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["update"] }`, true},
+		{"secret/db", "secret/data/db", `path "secret/data/db" { capabilities = ["create"] }`, false},
+		{"secret/db", "secret/data/db", `path "secret/data/db" { capabilities = ["update"] }`, true},
+		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["update"] }`, false},
+		{"plain/db", "plain/db", `path "plain/db" { capabilities = ["create"] }`, true},
 	} {
 		caller := holderOf(s, "caller", mayRestore+test.rules)
 		before := s.Node.Index()
@@ -158,10 +161,11 @@ func TestRestoreKeepsNamespacesWithKeyShares(t *testing.T) {
 func TestRestoreKeepsClusterSettings(t *testing.T) {
 	t.Parallel()
 	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	directory := t.TempDir()
 	settings := map[string][2]string{
 		"sys/rotate/config":      {`{"interval": "720h"}`, "2.592e+06"},
 		"sys/config/cors":        {`{"allowed_origins": ["https://example.com"]}`, "example.com"},
-		"sys/snapshots/schedule": {`{"interval_seconds": 3600, "keep": 7, "directory": "/mnt/backup"}`, "/mnt/backup"},
+		"sys/snapshots/schedule": {fmt.Sprintf(`{"interval_seconds": 3600, "keep": 7, "directory": %q}`, directory), directory},
 	}
 	for path, setting := range settings {
 		old.Op(engine.Write, path, setting[0])

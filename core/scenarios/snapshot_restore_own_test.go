@@ -47,12 +47,12 @@ func TestRestoreSelectsAndPreviews(t *testing.T) {
 		request snapshot.Request
 		want    string
 	}{
-		{snapshot.Request{}, "replace plain/x, " + root + ", restore team/api/secret/k, new-version team/secret/k"},
+		{snapshot.Request{}, "skip plain/x, " + root + ", restore team/api/secret/k, new-version team/secret/k"},
 		{snapshot.Request{MissingOnly: true}, "restore secret/deleted, restore secret/purged, restore team/api/secret/k"},
 		{snapshot.Request{Mount: "secret"}, root},
-		{snapshot.Request{OnlyNamespace: "team"}, "restore team/api/secret/k, new-version team/secret/k"},
-		{snapshot.Request{OnlyNamespace: "team", Mount: "secret"}, "new-version team/secret/k"},
-		{snapshot.Request{OnlyNamespace: "team/api"}, "restore team/api/secret/k"},
+		{snapshot.Request{Namespace: "team"}, "restore team/api/secret/k, new-version team/secret/k"},
+		{snapshot.Request{Namespace: "team", Mount: "secret"}, "new-version team/secret/k"},
+		{snapshot.Request{Namespace: "team/api"}, "restore team/api/secret/k"},
 	} {
 		test.request.Verify, test.request.Preview = true, true
 		if got := actionsOf(s.MustRestore(&test.request, file)); got != test.want {
@@ -60,7 +60,7 @@ func TestRestoreSelectsAndPreviews(t *testing.T) {
 		}
 	}
 	for r, want := range map[*snapshot.Request]fault.Kind{
-		{Mount: "none"}: fault.NotFound, {OnlyNamespace: "tea"}: fault.NotFound, {OnlyNamespace: "/team"}: fault.Invalid,
+		{Mount: "none"}: fault.NotFound, {Namespace: "tea"}: fault.NotFound, {Namespace: "/team"}: fault.Invalid,
 		{Preview: true}: fault.Invalid, {Credentials: true}: fault.Precondition, {Secret: "secret/changed", MissingOnly: true}: fault.Invalid,
 	} {
 		if _, err := s.RestoreWith(r, file); !fault.Is(err, want) {
@@ -76,7 +76,7 @@ func TestRestoreSelectsAndPreviews(t *testing.T) {
 	wantVersions(s, "deleted", "", "old")
 	wantVersions(s, "purged", "old")
 	api.ExpectValue("of team/api")
-	if got := actionsOf(s.MustRestore(&snapshot.Request{OnlyNamespace: "team"}, file)); got != "new-version team/secret/k" {
+	if got := actionsOf(s.MustRestore(&snapshot.Request{Namespace: "team"}, file)); got != "new-version team/secret/k" {
 		t.Errorf("the restore of a namespace: %s", got)
 	}
 	team.ExpectValue("of team")
@@ -101,12 +101,12 @@ func TestRestoreAndTheLimitOfVersions(t *testing.T) {
 		s.Must(engine.Write, "secret/data/"+name, scenario.Put(name, "b"))
 		s.Must(engine.Write, "secret/data/"+name, scenario.Put(name, "c"))
 	}
-	if got := actionsOf(s.MustRestore(new(snapshot.Request), file)); got != "new-version secret/full, skip secret/leaked, replace secret/single" {
+	if got := actionsOf(s.MustRestore(new(snapshot.Request), file)); got != "new-version secret/full, skip secret/leaked, skip secret/single" {
 		t.Errorf("the restore says: %s", got)
 	}
 	wantVersions(s, "full", "", "b", "c", "a")
 	wantVersions(s, "leaked", "", "b", "c")
-	wantVersions(s, "single", "", "", "", "a")
+	wantVersions(s, "single", "", "", "c")
 	s.Op(engine.Delete, "secret/metadata/leaked", "")
 	if err := s.HasBelow(idOf(s, "secret")+"/\x00leaked/", 0); err != nil {
 		t.Errorf("a purged secret leaves records: %v", err)
@@ -263,11 +263,19 @@ func TestRestoreSkipsWhatWouldLoseAVersion(t *testing.T) {
 	}
 	s.Op(engine.Write, "secret/undelete/single", `{"versions": [2]}`)
 	wantVersions(s, "single", "", "b")
-	if got := actionsOf(s.MustRestore(new(snapshot.Request), file)); got != "skip secret/full, replace secret/single" {
+	if got := actionsOf(s.MustRestore(new(snapshot.Request), file)); got != "skip secret/full, skip secret/single" {
 		t.Errorf("the restore says: %s", got)
 	}
-	if out := s.MustRestore(&snapshot.Request{Secret: "secret/full"}, file); out.Different != 1 || !strings.Contains(out.Secrets[0].Reason, "removes the oldest") {
-		t.Errorf("the restore of one secret says: %v", out)
+	for path, want := range map[string]string{"secret/full": "remove the oldest", "secret/single": "keeps no history"} {
+		if _, err := s.RestoreWith(&snapshot.Request{Secret: path}, file); !fault.Is(err, fault.Precondition) || !strings.Contains(err.Error(), want) {
+			t.Errorf("the restore of %s: %v", path, err)
+		}
+	}
+
+	s.Op(engine.Write, "secret/destroy/full", `{"versions": [1]}`)
+	s.Op(engine.Write, "secret/metadata/single", `{"max_versions": 2}`)
+	if got := actionsOf(s.MustRestore(&snapshot.Request{IncludeDestroyed: true}, file)); got != "new-version secret/full, new-version secret/single" {
+		t.Errorf("after its advice, the restore says: %s", got)
 	}
 }
 
@@ -302,8 +310,8 @@ func TestRestoreAfterAMountWasMovedAndReplaced(t *testing.T) {
 	}
 	file := s.Snapshot()
 	s.Op(engine.Write, "sys/remount", `{"from": "first", "to": "moved"}`)
-	s.Op(engine.Write, "moved/x", `{"a": "new"}`)
-	if got := actionsOf(s.MustRestore(&snapshot.Request{Secret: "moved/x"}, file)); got != "replace moved/x" {
+	s.Op(engine.Delete, "moved/x", "")
+	if got := actionsOf(s.MustRestore(&snapshot.Request{Secret: "moved/x"}, file)); got != "restore moved/x" {
 		t.Errorf("the restore into a moved mount says: %s", got)
 	}
 	if got := s.Op(engine.Read, "moved/x", ""); got["object"] != s.Op(engine.Read, "again/x", "")["object"] {
@@ -313,5 +321,69 @@ func TestRestoreAfterAMountWasMovedAndReplaced(t *testing.T) {
 	s.Op(engine.Write, "sys/mounts/again", `{"type": "kv-v1"}`)
 	if _, err := s.RestoreWith(&snapshot.Request{Mount: "again"}, file); !fault.Is(err, fault.Precondition) {
 		t.Errorf("the restore of a mount whose path is taken: %v", err)
+	}
+}
+
+// --mount matched both the former and the current path, and so restored two mounts.
+func TestRestoreOfAMountGoesByItsCurrentPath(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	for _, name := range []string{"blue", "green"} {
+		s.Op(engine.Write, "sys/mounts/"+name, `{"type": "kv-v1"}`)
+		s.Op(engine.Write, name+"/x", `{"a": "old"}`)
+	}
+	file := s.Snapshot()
+	s.Op(engine.Delete, "blue/x", "")
+	s.Op(engine.Delete, "green/x", "")
+	s.Op(engine.Write, "sys/remount", `{"from": "blue", "to": "aside"}`)
+	s.Op(engine.Write, "sys/remount", `{"from": "green", "to": "blue"}`)
+	if got := actionsOf(s.MustRestore(&snapshot.Request{Mount: "blue"}, file)); got != "restore blue/x" {
+		t.Errorf("the restore says: %s", got)
+	}
+}
+
+func TestRestoreNamesAKeptMountOnlyIfItDiffers(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	s.Op(engine.Write, "sys/mounts/transit", `{"type": "transit"}`)
+	s.Op(engine.Write, "transit/keys/k", "")
+	file := s.Snapshot()
+	s.Op(engine.Write, "transit/keys/newer", "")
+	if out := s.MustRestore(new(snapshot.Request), file); len(out.Left) > 0 {
+		t.Errorf("the mount has all of the snapshot, and the restore leaves out %q", out.Left)
+	}
+	s.Op(engine.Write, "transit/keys/k/rotate", "")
+	if out := s.MustRestore(new(snapshot.Request), file); len(out.Left) != 1 || out.Records != 0 {
+		t.Errorf("after a rotation, the restore says %v", out)
+	}
+}
+
+// A namespace in the field "namespace" was ignored, and the CLI of 0.7.0 sends none.
+func TestNoFormOfAScopeWidensARestore(t *testing.T) {
+	t.Parallel()
+	type message = conclavev1.RestoreSnapshotRequest
+	for _, m := range []*message{{Namespace: "team"}, {OnlyNamespace: "team"}, {Namespace: "team/", OnlyNamespace: "team"}} {
+		r := snapshot.NewRequest(m, nil)
+		if err := snapshot.CheckScope(m, ""); err != nil || r.Namespace != "team" || r.Message().OnlyNamespace != "team" {
+			t.Errorf("%v is relayed as %v: %v", m, r.Message(), err)
+		}
+	}
+	for m, valid := range map[*message]bool{
+		{}: false, {AllowRetiredKeys: true}: false, {Namespace: "/", OnlyNamespace: "team"}: false, {Namespace: "a", OnlyNamespace: "b"}: false,
+		{Namespace: "/"}: true, {Verify: true}: true, {Mount: "secret"}: true, {Secret: "secret/k"}: true, {Shares: [][]byte{{1}}}: true,
+	} {
+		if err := snapshot.CheckScope(m, ""); (err == nil) != valid {
+			t.Errorf("%v: %v", m, err)
+		}
+	}
+
+	old := scenario.NewWithID(t, "oldcluster").Unseal()
+	old.NewNamespace("team")
+	s := scenario.New(t).Unseal()
+	before := s.Node.Index()
+	for _, r := range []*snapshot.Request{{Shares: old.Init.Shares}, {Shares: old.Init.Shares, Credentials: true}} {
+		if _, err := s.In("team").RestoreWith(r, old.Snapshot()); err == nil || s.Node.Index() != before {
+			t.Errorf("a restore that cannot obey its namespace: %v", err)
+		}
 	}
 }

@@ -121,11 +121,11 @@ func TestOwnRestoreOfANamespaceThatWasSealed(t *testing.T) {
 	shares := s.NamespaceShares("team")
 	s.SealNamespace("team")
 	file := s.Snapshot()
-	if _, err := s.RestoreWith(&snapshot.Request{OnlyNamespace: "team"}, file); !fault.Is(err, fault.Precondition) {
+	if _, err := s.RestoreWith(&snapshot.Request{Namespace: "team"}, file); !fault.Is(err, fault.Precondition) {
 		t.Errorf("without its key holders: %v", err)
 	}
 	unsealWith(s, "team", shares)
-	for _, r := range []*snapshot.Request{{OnlyNamespace: "team"}, {Namespace: "team", Secret: "secret/k"}} {
+	for _, r := range []*snapshot.Request{{Namespace: "team"}, {Namespace: "team", Secret: "secret/k"}} {
 		team.Op(engine.Delete, "secret/metadata/k", "")
 		s.MustRestore(r, file)
 		team.ExpectValue("of team")

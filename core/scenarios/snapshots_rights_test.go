@@ -198,6 +198,10 @@ func TestRestoreOfASingleSecret(t *testing.T) {
 	}
 	plain := s.Op(engine.Read, "more/x", "")
 	s.Op(engine.Write, "more/x", `{"a": "changed"}`)
+	if err := one("", "more/x"); !fault.Is(err, fault.Precondition) {
+		t.Errorf("the only copy of a value is replaced: %v", err)
+	}
+	s.Op(engine.Delete, "more/x", "")
 	if err := one("", "more/x"); err != nil || !reflect.DeepEqual(s.Op(engine.Read, "more/x", ""), plain) {
 		t.Errorf("a secret without versions: %v", err)
 	}

@@ -62,7 +62,7 @@ func testSnapshot(t *testing.T, r release) {
 	c.Init()
 	c.Unseal()
 	n.AwaitReady()
-	c.Run(strings.Join(f.Shares, "\n")+"\n", "operator", "snapshot", "restore", file, "--yes")
+	c.Run(strings.Join(f.Shares, "\n")+"\n", "operator", "snapshot", "restore", file, "--yes", "--allow-incomplete")
 	c.Run("", "operator", "confirm", "--yes")
 
 	f.Kept["root"] = c.RootToken

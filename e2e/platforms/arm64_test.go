@@ -93,7 +93,10 @@ func newestDigest(n *harness.Node) (index uint64, digest string) {
 	files, _ := filepath.Glob(filepath.Join(n.Dir, "raft/snapshots/*[0-9]/state.bin"))
 	for _, file := range files {
 		b, err := os.ReadFile(file)
-		if err != nil || fsm.ScanSnapshot(bytes.NewReader(b), func(fsm.Name, fsm.Record) error { return nil }) != nil {
+		if err != nil {
+			continue
+		}
+		if _, err := fsm.ScanSnapshot(bytes.NewReader(b), func(fsm.Name, fsm.Record) error { return nil }); err != nil {
 			continue
 		}
 		if at := binary.BigEndian.Uint64(b[16:]); at > index { // fsm/snapshot.go has the layout

@@ -5,7 +5,6 @@ package recovery
 import (
 	"os"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/e2e/harness"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
@@ -42,7 +41,6 @@ const saveSnapshot = `conclave operator snapshot save "$DIR/monday.archive"`
 // replaceCluster leaves an empty cluster, and of the old one a snapshot, the shares and a copy of
 // one audit log.
 func replaceCluster(t *testing.T, w *world) {
-	time.Sleep(2 * time.Second) // --audit leaves out a user who was written in the second of the snapshot
 	loseDisks(t, w)
 	w.run(`mv "$DIR/shares" "$DIR/old-shares"`)
 	w.Shares = nil

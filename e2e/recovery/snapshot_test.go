@@ -30,7 +30,6 @@ func TestSnapshot(t *testing.T) {
 		a.Run(passwordHash(t), "write", "auth/userpass/users/"+name, "token_policies=dev", "password_hash=-")
 	}
 	token := strings.TrimSpace(a.Run("", "token", "create", "--policy", "dev", "--field", "token"))
-	setUp := time.Now()
 	secrets := a.Client().KV("secret")
 	n := testsize.Rounds(2000, 100)
 	for i := range n {
@@ -38,8 +37,6 @@ func TestSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Writes in the second of the snapshot count as lost, so a restore would delete the users.
-	<-time.After(time.Until(setUp.Add(time.Second)))
 	busy := load.Start(4, func(ctx context.Context, worker, i int) error {
 		_, err := secrets.Put(ctx, fmt.Sprintf("load/%d/%d", worker, i%50), client.Object(map[string]string{"i": fmt.Sprint(i)}))
 		return err

@@ -205,12 +205,14 @@ func (y *ledgerYear) endOverlap() bool {
 	return y.rotate(false)
 }
 
-// restorePassword is "kv restore" of a snapshot from before a rotation.
+// restorePassword is "kv restore" of a snapshot from before a rotation. It may fail, but programs
+// must still get a password that works.
 func (y *ledgerYear) restorePassword() bool {
 	earlier := y.Snapshot()
 	y.rotate(false)
 	working := y.currentLogin()
-	y.MustRestore(&snapshot.Request{Secret: "secret/" + databaseSecret}, earlier)
+	_, err := y.RestoreWith(&snapshot.Request{Secret: "secret/" + databaseSecret}, earlier)
+	y.expect(y.accepts(y.currentLogin()), "a restore makes a revoked password current, and returns %v", err)
 	y.comparePasswords()
 	y.as(lead).Write("secret/data/"+databaseSecret, `{"data": {"id": %q, "value": %q}}`, working.Id, working.Value)
 	y.work("")
@@ -280,7 +282,6 @@ func (y *ledgerYear) comparePasswords() {
 	}
 	if proof := status.State.Proof; proof != nil && y.passwordAt(proof.Version) == current.Value {
 		y.expect(strings.Contains(shown.GetProblem(), "rejected"), "the current password has a proof of its revocation, but env list says %v", shown)
-		y.saw("dead password is current", true)
 	}
 	y.compareLiveValues()
 }

@@ -92,7 +92,7 @@ func TestCiphertextsSurviveFailures(t *testing.T) {
 		leader.Start()
 		c.AwaitReady()
 		c.Run("", "transit", "rotate", "k")
-		c.Run("", "operator", "snapshot", "restore", old, "--yes")
+		c.Run("", "operator", "snapshot", "restore", old, "--yes", "--allow-incomplete")
 	}
 	w.awaitRotation(t)
 	stop()
@@ -112,7 +112,7 @@ func TestCiphertextsSurviveFailures(t *testing.T) {
 	material = material[strings.LastIndex(material[:len(material)-4], `"`)+1:][:43]
 	var errorTexts []string
 	barred := func(sealed, want string) {
-		c.Run("", "operator", "snapshot", "restore", old, "--yes")
+		c.Run("", "operator", "snapshot", "restore", old, "--yes", "--allow-incomplete")
 		for i, key := range keys {
 			_, err := key.Decrypt(client.WithStale(t.Context(), 5*time.Second), sealed, options...)
 			if errorTexts = append(errorTexts, fmt.Sprint(err)); !strings.Contains(fmt.Sprint(err), want) {

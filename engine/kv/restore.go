@@ -148,8 +148,7 @@ func (e *edit) isRewired(saved *secret, n uint32) (bool, error) {
 	return false, nil
 }
 
-// errFullHistory comes with a complete Difference: applySaved works, but removes a version.
-var errFullHistory = fault.New(fault.Exhausted, "its history is full, so a new version removes the oldest one")
+var errFullHistory = fault.New(fault.Exhausted, "its history is full, so a new version would remove the oldest one; destroy that version first")
 
 // destroyed reports whether version n of a saved secret was destroyed, or may have been.
 func (e *edit) destroyed(s *secret, n uint32) (bool, error) {
@@ -175,9 +174,7 @@ func applySaved(call *engine.Call, saved *engine.Record) error {
 	}
 	e.nextReferences, e.writesPreview = &s.references, true
 	setting := e.maxVersions
-	if e.kept() > 1 {
-		e.maxVersions = MaxVersions
-	}
+	e.maxVersions = MaxVersions
 	if err := e.add(s.newest.kind, s.value); err != nil {
 		return err
 	}

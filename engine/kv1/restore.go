@@ -15,10 +15,6 @@ func restorer() *engine.Restorer {
 			r, ok, err := call.Tx.Get(call.Path)
 			return engine.Difference{Same: ok && bytes.Equal(r.Value, saved.Value), Replaces: true}, err
 		},
-		Apply: func(call *engine.Call, saved *engine.Record) error {
-			call.Tx.Put(call.Path, saved)
-			return nil
-		},
 		Request: func(call *engine.Call, saved *engine.Record, _ bool) (string, proto.Message, error) {
 			return call.Path, &conclavev1.Json{Object: saved.Value}, nil
 		},

@@ -48,6 +48,9 @@ func (s *sys) RestoreSnapshot(in grpc.ClientStreamingServer[conclavev1.RestoreSn
 	if err != nil && !errors.Is(err, io.EOF) { // an empty file is no archive, and hears so
 		return err
 	}
+	if err := snapshot.CheckScope(first, r.Namespace); err != nil {
+		return err
+	}
 	answer, err := s.Core.RestoreSnapshot(in.Context(), r, snapshot.NewRequest(first, snapshot.Chunks(first, in.Recv)))
 	if err != nil {
 		return err

@@ -3,6 +3,8 @@ package vaulthttp
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -39,17 +41,38 @@ func (x *exchange) archive(ctx context.Context, path string, gives bool) {
 	case verb == engine.Read && gives:
 		err = x.save(ctx, r, path)
 	case verb == engine.Write:
-		r.Ops = []core.Op{{Verb: engine.Write, Path: snapshot.RestorePath, Alias: &mount.Alias{Verb: verb, Path: path}, Input: new(conclavev1.Nothing)}}
-		in := &snapshot.Request{Archive: x.r.Body, AllowRetiredKeys: !gives} // Vault's -force also skips a check of the keys
-		if _, err = x.Core.RestoreSnapshot(ctx, r, in); err == nil {
-			x.w.WriteHeader(http.StatusNoContent)
-		}
+		err = x.restore(ctx, r, path, !gives)
 	default:
 		err = errMethod
 	}
 	if err != nil {
 		x.fail(err)
 	}
+}
+
+// maxOmissions bounds what the error of an incomplete restore names.
+const maxOmissions = 10
+
+// restore reports omissions as an error, because Vault's clients show no body of a success. Vault's
+// -force also skips a check of the keys.
+func (x *exchange) restore(ctx context.Context, r *core.Request, path string, force bool) error {
+	r.Ops = []core.Op{{Verb: engine.Write, Path: snapshot.RestorePath, Alias: &mount.Alias{Verb: engine.Write, Path: path}, Input: new(conclavev1.Nothing)}}
+	out, err := x.Core.RestoreSnapshot(ctx, r, &snapshot.Request{Archive: x.r.Body, AllowRetiredKeys: force})
+	if err != nil {
+		return err
+	}
+	omitted := slices.Clone(out.Left)
+	for _, s := range out.Secrets {
+		if s.Action == snapshot.ActionSkip {
+			omitted = append(omitted, s.Path+": "+s.Reason)
+		}
+	}
+	if len(omitted) > 0 {
+		return fault.New(fault.Precondition, "the snapshot was restored with omissions (%d), which 'conclave operator snapshot restore FILE --dry-run' lists: %s",
+			out.Skipped+uint64(len(out.Left)), strings.Join(omitted[:min(len(omitted), maxOmissions)], ". "))
+	}
+	x.w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // save answers an archive. Its client sees by the last file whether it is whole.

@@ -11,13 +11,14 @@ import (
 )
 
 // send makes a request whose body or answer is an archive.
-func (u *user) send(method, path string, body []byte) (int, []byte) {
+func (u *user) send(method, path string, body []byte, namespace ...string) (int, []byte) {
 	u.t.Helper()
 	r, err := http.NewRequestWithContext(u.t.Context(), method, u.nodes[0]+path, bytes.NewReader(body))
 	if err != nil {
 		u.t.Fatal(err)
 	}
 	r.Header.Set("X-Vault-Token", u.token)
+	r.Header["X-Vault-Namespace"] = namespace
 	answer, err := u.http.Do(r)
 	if err != nil {
 		u.t.Fatal(err)
@@ -52,4 +53,40 @@ func TestArchivesOverHTTP(t *testing.T) {
 	if status, text := stranger.send("PUT", "sys/storage/raft/snapshot-force", archive); status != 400 || !strings.Contains(string(text), "conclave operator snapshot restore FILE") {
 		t.Errorf("an archive of another cluster: %d %s", status, text)
 	}
+}
+
+func TestRestoreOverHTTPObeysItsNamespaceAndNamesOmissions(t *testing.T) {
+	t.Parallel()
+	c := clienttest.Start(t, 1)
+	u := newUser(t, c, c.RootToken)
+	for _, namespace := range []string{"shop", "bank"} {
+		u.do("POST", "sys/namespaces/"+namespace, `{}`)
+		u.do("POST", namespace+"/sys/mounts/plain", `{"type": "kv"}`)
+		u.do("POST", namespace+"/plain/db", `{"a": "saved"}`)
+	}
+	_, archive := u.send("GET", "sys/storage/raft/snapshot", nil)
+	u.do("DELETE", "shop/plain/db", "")
+	u.do("DELETE", "bank/plain/db", "")
+	expect := func(shop, bank string) {
+		t.Helper()
+		for namespace, want := range map[string]string{"shop": shop, "bank": bank} {
+			status, answer := u.do("GET", namespace+"/plain/db", "")
+			if (status == 404) != (want == "") || want != "" && at(answer, "data.a") != want {
+				t.Errorf("the secret of %s is %v, want %q", namespace, answer, want)
+			}
+		}
+	}
+	if status, text := u.send("POST", "shop/sys/storage/raft/snapshot", archive); status/100 != 4 {
+		t.Errorf("a namespace in the path: %d %s", status, text)
+	}
+	expect("", "")
+	if status, text := u.send("POST", "sys/storage/raft/snapshot", archive, "shop"); status != 204 {
+		t.Errorf("a namespace in the header: %d %s", status, text)
+	}
+	expect("saved", "")
+	u.do("POST", "shop/plain/db", `{"a": "only copy"}`)
+	if status, text := u.send("POST", "sys/storage/raft/snapshot", archive); status != 400 || !strings.Contains(string(text), "shop/plain/db: it keeps no history") {
+		t.Errorf("a restore that skips a secret: %d %s", status, text)
+	}
+	expect("only copy", "saved")
 }

@@ -48,7 +48,10 @@ type BackupSchedule struct {
 	// Allows an object store at a loopback address, with or without TLS.
 	AllowLoopback bool `protobuf:"varint,11,opt,name=allow_loopback,json=allowLoopback,proto3" json:"allow_loopback,omitempty"`
 	// The session token of temporary credentials.
-	SessionToken  string `protobuf:"bytes,12,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
+	SessionToken string `protobuf:"bytes,12,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
+	// The names of the fields that the request sets. An update changes these fields and all other
+	// non-empty fields.
+	Given         []string `protobuf:"bytes,100,rep,name=given,proto3" json:"given,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +168,13 @@ func (x *BackupSchedule) GetSessionToken() string {
 		return x.SessionToken
 	}
 	return ""
+}
+
+func (x *BackupSchedule) GetGiven() []string {
+	if x != nil {
+		return x.Given
+	}
+	return nil
 }
 
 type BackupRequest struct {
@@ -624,7 +634,7 @@ var File_conclave_v1_backup_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbf\x03\n" +
+	"\x18conclave/v1/backup.proto\x12\vconclave.v1\x1a\x19conclave/v1/options.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdb\x03\n" +
 	"\x0eBackupSchedule\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x04R\x0fintervalSeconds\x12\x12\n" +
 	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\"\n" +
@@ -638,7 +648,8 @@ const file_conclave_v1_backup_proto_rawDesc = "" +
 	"\x02ca\x18\n" +
 	" \x01(\tB\b\xa8\xb2\x19\x01\xf0\xb2\x19\x01R\x02ca\x12%\n" +
 	"\x0eallow_loopback\x18\v \x01(\bR\rallowLoopback\x12-\n" +
-	"\rsession_token\x18\f \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fsessionToken\"\x0f\n" +
+	"\rsession_token\x18\f \x01(\tB\b\x88\xb2\x19\x01в\x19\x01R\fsessionToken\x12\x1a\n" +
+	"\x05given\x18d \x03(\tB\x04\xa8\xb2\x19\x01R\x05given\"\x0f\n" +
 	"\rBackupRequest\"\r\n" +
 	"\vBackupEmpty\"\xaf\x02\n" +
 	"\fBackupStatus\x127\n" +

@@ -173,7 +173,7 @@ type SnapshotSecret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The path of the secret, including the namespace and mount.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// "restore" for a missing secret, "new-version", "replace" where no history is kept, or "skip".
+	// "restore" for a missing secret, "new-version" or "skip".
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	// Why the secret is skipped.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`

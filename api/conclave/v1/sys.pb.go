@@ -1237,7 +1237,8 @@ type RestoreSnapshotRequest struct {
 	Changes []*SnapshotChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Restores only this secret, such as "secret/app/db".
 	Secret string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
-	// The namespace of secret.
+	// The namespace of secret, or else the namespace that is restored with its children. It is relative to the request's
+	// namespace. A restore of everything into the snapshot's own cluster requires "/".
 	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Restores only the passwords set in external systems. Use it with the latest snapshot after restoring an older one.
 	Credentials bool `protobuf:"varint,7,opt,name=credentials,proto3" json:"credentials,omitempty"`
@@ -1245,9 +1246,9 @@ type RestoreSnapshotRequest struct {
 	Preview bool `protobuf:"varint,8,opt,name=preview,proto3" json:"preview,omitempty"`
 	// Restores only secrets that have no current value. It applies to snapshots of this cluster.
 	MissingOnly bool `protobuf:"varint,9,opt,name=missing_only,json=missingOnly,proto3" json:"missing_only,omitempty"`
-	// Restores only this mount, in only_namespace or else in the root namespace. It applies to snapshots of this cluster.
+	// Restores only the mount that has this path in the namespace, or had it before it was disabled. It applies to snapshots of this cluster.
 	Mount string `protobuf:"bytes,10,opt,name=mount,proto3" json:"mount,omitempty"`
-	// Restores only this namespace and its children. It applies to snapshots of this cluster.
+	// The same as namespace, which nodes of 0.7.0 ignore without secret.
 	OnlyNamespace string `protobuf:"bytes,11,opt,name=only_namespace,json=onlyNamespace,proto3" json:"only_namespace,omitempty"`
 	// Also restores values that were destroyed after the snapshot.
 	IncludeDestroyed bool `protobuf:"varint,12,opt,name=include_destroyed,json=includeDestroyed,proto3" json:"include_destroyed,omitempty"`
@@ -1419,9 +1420,7 @@ type RestoreSnapshotResponse struct {
 	Generation uint32 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The snapshot is of this cluster, but holders of replaced key shares, or an unpaired follower, could have forged it.
 	RetiredKeys bool `protobuf:"varint,15,opt,name=retired_keys,json=retiredKeys,proto3" json:"retired_keys,omitempty"`
-	// The number of changed secrets whose current value is not kept as a version.
-	Replaced uint64 `protobuf:"varint,16,opt,name=replaced,proto3" json:"replaced,omitempty"`
-	// The number of changed secrets that are not restored.
+	// The number of missing or changed secrets that are not restored. The restore is incomplete if this or left is set.
 	Skipped uint64 `protobuf:"varint,17,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The secrets by path, at most 1,000 for each action. A verification without preview has none.
 	Secrets []*SnapshotSecret `protobuf:"bytes,18,rep,name=secrets,proto3" json:"secrets,omitempty"`
@@ -1564,13 +1563,6 @@ func (x *RestoreSnapshotResponse) GetRetiredKeys() bool {
 		return x.RetiredKeys
 	}
 	return false
-}
-
-func (x *RestoreSnapshotResponse) GetReplaced() uint64 {
-	if x != nil {
-		return x.Replaced
-	}
-	return 0
 }
 
 func (x *RestoreSnapshotResponse) GetSkipped() uint64 {
@@ -4670,7 +4662,7 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\x0eonly_namespace\x18\v \x01(\tB\x04\xa8\xb2\x19\x01R\ronlyNamespace\x12+\n" +
 	"\x11include_destroyed\x18\f \x01(\bR\x10includeDestroyed\x12,\n" +
 	"\x12allow_retired_keys\x18\r \x01(\bR\x10allowRetiredKeys\x12,\n" +
-	"\x04logs\x18\x0e \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"\xf1\x04\n" +
+	"\x04logs\x18\x0e \x03(\v2\x18.conclave.v1.ReplayedLogR\x04logs\"\xe5\x04\n" +
 	"\x17RestoreSnapshotResponse\x12#\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\tclusterId\x12.\n" +
@@ -4692,11 +4684,10 @@ const file_conclave_v1_sys_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x0e \x01(\rR\n" +
 	"generation\x12!\n" +
-	"\fretired_keys\x18\x0f \x01(\bR\vretiredKeys\x12\x1a\n" +
-	"\breplaced\x18\x10 \x01(\x04R\breplaced\x12\x18\n" +
+	"\fretired_keys\x18\x0f \x01(\bR\vretiredKeys\x12\x18\n" +
 	"\askipped\x18\x11 \x01(\x04R\askipped\x125\n" +
 	"\asecrets\x18\x12 \x03(\v2\x1b.conclave.v1.SnapshotSecretR\asecrets\x121\n" +
-	"\x11sealed_namespaces\x18\x13 \x03(\tB\x04\xa8\xb2\x19\x01R\x10sealedNamespaces\"\xe5\x03\n" +
+	"\x11sealed_namespaces\x18\x13 \x03(\tB\x04\xa8\xb2\x19\x01R\x10sealedNamespacesJ\x04\b\x10\x10\x11R\breplaced\"\xe5\x03\n" +
 	"\x06Member\x12\x14\n" +
 	"\x02id\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12'\n" +

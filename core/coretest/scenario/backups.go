@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/operate/backup"
+	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -41,7 +43,13 @@ func (s *Stage) WatchAlarms() *Alarms {
 // ScheduleSnapshots schedules an hourly snapshot to a directory.
 func (s *Stage) ScheduleSnapshots(directory string, keep int) {
 	s.Helper()
-	s.Op(engine.Write, "sys/snapshots/schedule", fmt.Sprintf(`{"interval_seconds": 3600, "keep": %d, "directory": %q}`, keep, directory))
+	s.InitSchedule(&conclavev1.BackupSchedule{IntervalSeconds: 3600, Keep: uint32(keep), Directory: directory})
+}
+
+// InitSchedule sets the first schedule as init does, without a snapshot that tests it.
+func (s *Stage) InitSchedule(schedule *conclavev1.BackupSchedule) {
+	s.Helper()
+	s.CommitDirectly(func(tx *state.Tx) error { return backup.Init(tx, schedule, s.Node.Now()) })
 }
 
 // ScheduledSnapshots returns the snapshots that the schedule has saved.

@@ -35,6 +35,8 @@ type Store struct {
 	save func(io.Writer) error
 
 	saving turns
+	// trying is locked while a trial saves its snapshot.
+	trying sync.Mutex
 	// directories maps a path to its *directory.
 	directories sync.Map
 	// pruned tells the job not to wait for its next pass.
@@ -44,6 +46,8 @@ type Store struct {
 	// failure says why the last attempt has failed, by the schedule of this generation.
 	failure    string
 	generation uint64
+	// trial is the last one whose result no request has taken, or nil.
+	trial *trial
 }
 
 // New returns a store of the node with an id. Save writes an archive of the state.
@@ -65,7 +69,7 @@ func (s *Store) Domain() domain.Domain {
 		Answer:  s.answer,
 		Sys: engine.Administering(impact.Neutral, domain.ForOperators(
 			read,
-			engine.Handle(engine.Write, "snapshots/schedule", "set the snapshot schedule", s.writeSchedule).Accepts(scheduleInput).Affecting(impact.Send).
+			engine.Handle(engine.Write, "snapshots/schedule", "change the given settings of the snapshot schedule, once a snapshot was saved with them", s.writeSchedule).Affecting(impact.Send).
 				Disclosing("Writes encrypted snapshots to a directory, or to a bucket with requests that the stored access key signs."),
 			engine.Handle(engine.Delete, "snapshots/schedule", "delete the snapshot schedule and keep existing snapshots", s.deleteSchedule),
 			engine.Handle(engine.Read, "snapshots/archives", "list scheduled snapshots", s.listArchives),
@@ -107,22 +111,6 @@ func (s *Store) readSchedule(_ context.Context, call *engine.Call, _ *conclavev1
 		out.Newest = describe(r, call.Now)[a.Name]
 	}
 	return out, nil
-}
-
-func (s *Store) writeSchedule(_ context.Context, call *engine.Call, in *conclavev1.BackupSchedule) (*conclavev1.BackupEmpty, error) {
-	if err := Check(in); err != nil {
-		return nil, err
-	}
-	if err := engine.CheckLoopback(call, in.AllowLoopback); err != nil {
-		return nil, err
-	}
-	tx := state.Whole(call.Tx)
-	r, err := load(tx)
-	if err != nil {
-		return nil, err
-	}
-	r.replaceSchedule(in, call.Now)
-	return new(conclavev1.BackupEmpty), state.Write(tx, recordPath, r.BackupRecord, 0)
 }
 
 // Init writes the schedule of a new cluster, which has passed Check.

@@ -23,9 +23,7 @@ type deletions struct {
 
 // clear deletes the snapshots that the schedule does not keep, and then removes them from the list.
 func (s *Store) clear(ctx context.Context) error {
-	release, idle := s.saving.hold()
-	r, err := s.lookAgain(ctx)
-	release()
+	r, idle, err := s.lookIfIdle(ctx)
 	if err != nil || r == nil {
 		return err
 	}
@@ -51,6 +49,17 @@ func (s *Store) clear(ctx context.Context) error {
 		err = s.host.Note("snapshot/deleted", audit.Field{Name: "archives", Value: strings.Join(d.gone, " ")})
 	}
 	return cmp.Or(err, failure)
+}
+
+// lookIfIdle is lookAgain, and reports whether this node was saving no snapshot meanwhile.
+func (s *Store) lookIfIdle(ctx context.Context) (r *record, idle bool, err error) {
+	release, idle := s.saving.hold()
+	defer release()
+	if idle = idle && s.trying.TryLock(); idle {
+		defer s.trying.Unlock()
+	}
+	r, err = s.lookAgain(ctx)
+	return r, idle, err
 }
 
 // removeAll returns the first failure at the location of the schedule. It sends a location no more
@@ -110,9 +119,7 @@ func (s *Store) Run(ctx context.Context) {
 		if r, err := s.look(); err != nil || len(own(r)) == 0 {
 			continue
 		}
-		release, idle := s.saving.hold()
-		r, err := s.lookAgain(ctx)
-		release()
+		r, idle, err := s.lookIfIdle(ctx)
 		if err != nil || !idle {
 			continue
 		}

@@ -80,8 +80,8 @@ func nextScheduled(r *record, now time.Time) time.Time {
 	return time.Unix(a.Created, 0).Add(interval(r.Schedule))
 }
 
-// due is when the next snapshot is to be saved. A new schedule saves one immediately, which tests
-// its settings. So does a rekey, because the earlier snapshots need the replaced shares.
+// due is when the next snapshot is to be saved. A new schedule saves one immediately, which has its
+// settings. So does a rekey, because the earlier snapshots need the replaced shares.
 func due(r *record, now time.Time) time.Time {
 	// An earlier version recorded no generation. Before the first rekey there is only one.
 	if a := newest(r); a == nil || a.Generation != r.Generation || max(a.ShareGeneration, 1) != r.shares.Generation {

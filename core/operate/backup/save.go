@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -44,24 +45,28 @@ func (s *Store) Save(ctx context.Context) error {
 func (s *Store) saveShared(ctx context.Context, term uint64) error {
 	return s.saving.share(ctx, func() error {
 		for {
-			if err := s.saveOne(ctx, term); err != errSuperseded {
+			if _, err := s.saveOne(ctx, term, nil); err != errSuperseded {
 				return err
 			}
 		}
 	})
 }
 
-// saveOne saves one snapshot. It is on the list before the state is read for it, so a transaction
-// that destroys a key after that finds it there.
-func (s *Store) saveOne(ctx context.Context, term uint64) error {
+// saveOne saves one snapshot with the settings of a trial, or for nil with those of the schedule,
+// and returns its name. It is on the list before the state is read for it, so a transaction that
+// destroys a key after that finds it there.
+func (s *Store) saveOne(ctx context.Context, term uint64, tried *conclavev1.BackupSchedule) (name string, err error) {
 	var r *record
+	var to *conclavev1.BackupSchedule
 	var a *peerv1.BackupRecord_Archive
 	var forgotten []string
-	err := s.change(ctx, func(current *record) error {
-		if r = current; r.Schedule == nil {
+	err = s.change(ctx, func(current *record) error {
+		r, to = current, cmp.Or(tried, current.Schedule)
+		if to == nil {
 			return errNone
 		}
-		forgotten, a = makeRoom(r), s.newEntry(r, term)
+		forgotten, a = makeRoom(r), s.newEntry(r, term, to)
+		a.Extra = a.Extra || tried != nil
 		r.Archives = append(r.Archives, a)
 		return nil
 	})
@@ -69,11 +74,11 @@ func (s *Store) saveOne(ctx context.Context, term uint64) error {
 		err = s.host.Note("snapshot/forgotten", audit.Field{Name: "archives", Value: strings.Join(forgotten, " ")})
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 	needed := s.Needed()
-	if err := s.whileCurrent(ctx, r, func(ctx context.Context) error { return s.put(ctx, r, a) }); err != nil {
-		return err
+	if err := s.whileCurrent(ctx, r, func(ctx context.Context) error { return s.put(ctx, to, a) }); err != nil {
+		return "", err
 	}
 	err = s.change(ctx, func(current *record) error {
 		entry := current.named(a.Name)
@@ -84,17 +89,17 @@ func (s *Store) saveOne(ctx context.Context, term uint64) error {
 		return nil
 	})
 	if err != nil {
-		return err
+		return "", err
 	}
 	s.Saved(ctx, needed)
-	return s.host.Note("snapshot/saved", audit.Field{Name: "archive", Value: a.Name}, audit.Field{Name: "location", Value: a.Location},
+	return a.Name, s.host.Note("snapshot/saved", audit.Field{Name: "archive", Value: a.Name}, audit.Field{Name: "location", Value: a.Location},
 		audit.Field{Name: "bytes", Value: strconv.FormatUint(a.Size, 10)})
 }
 
-func (s *Store) newEntry(r *record, term uint64) *peerv1.BackupRecord_Archive {
+func (s *Store) newEntry(r *record, term uint64, to *conclavev1.BackupSchedule) *peerv1.BackupRecord_Archive {
 	now := s.host.Node().Now()
 	a := &peerv1.BackupRecord_Archive{
-		Created: now.Unix(), Node: s.node, Location: locationOf(r.Schedule), Generation: r.Generation,
+		Created: now.Unix(), Node: s.node, Location: locationOf(to), Generation: r.Generation,
 		ShareGeneration: r.shares.Generation, Extra: now.Before(nextScheduled(r, now)),
 	}
 	for at := now; a.Name == "" || r.named(a.Name) != nil; at = at.Add(time.Millisecond) {
@@ -106,7 +111,7 @@ func (s *Store) newEntry(r *record, term uint64) *peerv1.BackupRecord_Archive {
 
 // put writes a snapshot to its location, and completes its entry. The store reads it from a pipe,
 // so a store that hangs holds neither the state nor a key.
-func (s *Store) put(ctx context.Context, r *record, a *peerv1.BackupRecord_Archive) error {
+func (s *Store) put(ctx context.Context, schedule *conclavev1.BackupSchedule, a *peerv1.BackupRecord_Archive) error {
 	from, to := io.Pipe()
 	counted, saved := &counter{to: to}, make(chan error, 1)
 	go func() {
@@ -117,7 +122,7 @@ func (s *Store) put(ctx context.Context, r *record, a *peerv1.BackupRecord_Archi
 		saved <- err
 		_ = to.CloseWithError(err)
 	}()
-	err := s.store(ctx, r, a, from)
+	err := s.store(ctx, schedule, a, from)
 	select {
 	case unsaved := <-saved: // if it failed first, it is the cause
 		a.Size = counted.size
@@ -129,12 +134,12 @@ func (s *Store) put(ctx context.Context, r *record, a *peerv1.BackupRecord_Archi
 	}
 }
 
-func (s *Store) store(ctx context.Context, r *record, a *peerv1.BackupRecord_Archive, from io.Reader) (err error) {
+func (s *Store) store(ctx context.Context, schedule *conclavev1.BackupSchedule, a *peerv1.BackupRecord_Archive, from io.Reader) (err error) {
 	if !inBucket(a.Location) {
 		a.Remote, err = s.directory(a.Location).put(ctx, a.Name, from)
 		return err
 	}
-	b, err := bucket.New(r.Schedule)
+	b, err := bucket.New(schedule)
 	if err != nil {
 		return err
 	}

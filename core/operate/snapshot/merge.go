@@ -17,10 +17,9 @@ import (
 
 // What a restore does with a secret, see conclavev1.SnapshotSecret.
 const (
-	actionRestore    = "restore"
-	actionNewVersion = "new-version"
-	actionReplace    = "replace"
-	actionSkip       = "skip"
+	ActionRestore    = "restore"
+	ActionNewVersion = "new-version"
+	ActionSkip       = "skip"
 )
 
 // maxListed bounds the paths that a response lists for each action.
@@ -44,7 +43,7 @@ func (b *restoration) merge(ctx context.Context, root *namespace) error {
 		return err
 	}
 	if !m.found {
-		return fault.New(fault.NotFound, "the snapshot has no namespace %s", b.request.OnlyNamespace)
+		return fault.New(fault.NotFound, "the snapshot has no namespace %s", b.request.Namespace)
 	}
 	slices.SortFunc(b.out.Secrets, func(x, y *conclavev1.SnapshotSecret) int { return strings.Compare(x.Path, y.Path) })
 	if err := m.restrictRemounted(ctx); err != nil {
@@ -59,7 +58,7 @@ func (b *restoration) merge(ctx context.Context, root *namespace) error {
 }
 
 func (m *merger) enter(ctx context.Context, n *namespace) error {
-	if !within(strings.TrimSuffix(n.path, "/"), m.request.OnlyNamespace) {
+	if !within(strings.TrimSuffix(n.path, "/"), m.request.Namespace) {
 		return nil // it is on the way to the requested one
 	}
 	m.found = true
@@ -69,7 +68,7 @@ func (m *merger) enter(ctx context.Context, n *namespace) error {
 	}
 	switch _, err := m.evaluate(now.Begin(false)); {
 	case err == nil:
-	case strings.TrimSuffix(n.path, "/") == m.request.OnlyNamespace:
+	case strings.TrimSuffix(n.path, "/") == m.request.Namespace:
 		return err
 	default:
 		m.leave(strings.TrimSuffix(n.path, "/"), fault.From(err).Msg)
@@ -79,7 +78,7 @@ func (m *merger) enter(ctx context.Context, n *namespace) error {
 }
 
 func (m *merger) descend(_ context.Context, parent *namespace, name string, record *peerv1.NamespaceRecord) (*namespace, error) {
-	path, wanted := parent.path+name, m.request.OnlyNamespace
+	path, wanted := parent.path+name, m.request.Namespace
 	onTheWay := within(wanted, path)
 	if !onTheWay && (m.request.Mount != "" || !within(path, wanted)) {
 		return nil, nil
@@ -120,17 +119,20 @@ func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) 
 	path := e.path[len(t.savedPrefix):]
 	switch m.ruleFor(t, e) {
 	case engine.RestoreSecret:
-		action, reason := m.decide(t.view.Begin(false), t, path, &e.record)
-		if action != "" && action != actionSkip {
+		action, reason := m.decide(t.view.Begin(false), n, t, path, &e.record)
+		if action != "" && action != ActionSkip {
 			if err := m.admit(t.view.Begin(false), t, path, &e.record); err != nil {
-				action, reason = actionSkip, fault.From(err).Msg
+				action, reason = ActionSkip, fault.From(err).Msg
 			}
 		}
-		if m.count(t.path+path, action, reason); action == "" || action == actionSkip || m.request.Verify {
+		if m.count(t.path+path, action, reason); action == "" || action == ActionSkip || m.request.Verify {
 			return nil
 		}
 		return m.restoreSecret(ctx, n, t, path, e.keep())
 	case engine.RestoreWithMount, engine.RestoreCredential:
+		if t.since == 0 && t.engine.Restorer == nil {
+			return m.reportKept(t, e)
+		}
 		if t.since == 0 || t.has(t.view.Begin(false), path) {
 			return nil
 		}
@@ -138,6 +140,15 @@ func (m *merger) record(ctx context.Context, n *namespace, t *target, e *entry) 
 		return m.putUnless(ctx, t, path, path, e.keep(), func(tx *state.Tx) error { guard.Recovery.Exempt(tx); return nil })
 	}
 	return nil
+}
+
+// reportKept names a mount that cannot take a saved record, unless it has the same one.
+func (m *merger) reportKept(t *target, e *entry) error {
+	present, _, err := t.view.Get(e.path)
+	if present == nil || !m.request.MissingOnly && !bytes.Equal(present.Value, e.record.Value) {
+		m.leave(strings.TrimSuffix(t.path, "/"), "the mount has changed, and keeps its current contents, because external accounts or devices depend on them")
+	}
+	return err
 }
 
 // putUnless queues a record, which is written unless the mount has the record at another path.
@@ -159,69 +170,70 @@ func (m *merger) expired(saved *engine.Record) bool {
 const hasExpired = "its value in the snapshot has expired since (delete_version_after)"
 
 // decide returns what to do with a secret, "" for nothing, and why it is skipped or what else the
-// operator must know. An operator who names a single secret asks for its saved value, also if that
-// was destroyed or rotated.
-func (m *merger) decide(tx *state.Tx, t *target, path string, saved *engine.Record) (action, reason string) {
+// operator must know.
+func (m *merger) decide(tx *state.Tx, n *namespace, t *target, path string, saved *engine.Record) (action, reason string) {
+	if action, reason = m.compare(tx, t, path, saved); action == "" {
+		return "", ""
+	}
+	if err := m.checkWithdrawn(tx, n, t, path, saved); err != nil { // first, because other reasons advise how to get the value
+		return ActionSkip, fault.From(err).Msg
+	}
+	return action, reason
+}
+
+// compare is decide by the secret's own records. An operator who names a single secret asks for its
+// saved value, also if that was destroyed or rotated.
+func (m *merger) compare(tx *state.Tx, t *target, path string, saved *engine.Record) (action, reason string) {
 	named, expired := m.request.Secret != "", m.expired(saved)
 	switch {
 	case t.has(tx, path):
 	case !expired:
-		return actionRestore, ""
+		return ActionRestore, ""
 	case named:
-		return actionRestore, hasExpired + "; 'conclave kv undelete' makes it readable"
+		return ActionRestore, hasExpired + "; 'conclave kv undelete' makes it readable"
 	default:
-		return actionSkip, hasExpired + "; 'conclave kv restore' restores it as a deleted version"
+		return ActionSkip, hasExpired + "; 'conclave kv restore' restores it as a deleted version"
 	}
 	d, err := t.engine.Restorer.Compare(m.call(tx, t, path), saved)
-	if fault.Is(err, fault.Exhausted) { // the value fits only in place of an older version
-		reason, err = fault.From(err).Msg, nil
-	}
 	switch {
 	case m.request.MissingOnly && !d.Deleted:
 		return "", ""
 	case err != nil:
-		return actionSkip, fault.From(err).Msg
+		return ActionSkip, fault.From(err).Msg
 	case expired && !d.Same:
-		return actionSkip, hasExpired
+		return ActionSkip, hasExpired
 	case d.Empty && named:
-		return actionSkip, "its newest version in the snapshot is deleted or destroyed"
+		return ActionSkip, "its newest version in the snapshot is deleted or destroyed"
 	case d.Empty, d.Same:
 		return "", ""
-	case d.Destroyed && !named && !m.request.IncludeDestroyed:
-		return actionSkip, "its version in the snapshot was or may have been destroyed since; --include-destroyed restores it"
-	case d.Rotated && !named:
-		return actionSkip, "it was rotated since, so its target may reject the old value; 'conclave kv restore' restores it"
-	case !d.Deleted && !named && tx.View.RevisionOf(state.SchedulesPrefix+t.prefix+path) != 0:
-		return actionSkip, "a schedule manages it, and variables can refer to fields that the old value lacks; 'conclave kv restore' restores it"
-	case d.Rewired && !named:
-		return actionSkip, "its references have changed since, so its programs could get a revoked value or lose a grant; 'conclave kv restore' restores it, and so does a rollback; see 'conclave env rollback --help'"
-	case d.Replaces && m.request.MissingOnly:
-		return actionSkip, "it keeps only one version, so its deleted value would be lost; use 'conclave kv undelete' or 'conclave kv restore'"
-	case reason != "" && !named:
-		return actionSkip, reason + "; 'conclave kv restore' restores it"
 	case d.Replaces:
-		return actionReplace, ""
+		return ActionSkip, "it keeps no history, so its present value would be lost; raise max_versions, upgrade a kv-v1 mount, or move the secret away first"
+	case d.Destroyed && !named && !m.request.IncludeDestroyed:
+		return ActionSkip, "its version in the snapshot was or may have been destroyed since; --include-destroyed restores it"
+	case d.Rotated && !named:
+		return ActionSkip, "it was rotated since, so its target may reject the old value; 'conclave kv restore' restores it"
+	case !d.Deleted && !named && tx.View.RevisionOf(state.SchedulesPrefix+t.prefix+path) != 0:
+		return ActionSkip, "a schedule manages it, and variables can refer to fields that the old value lacks; 'conclave kv restore' restores it"
+	case d.Rewired && !named:
+		return ActionSkip, "its references have changed since, so its programs could get a revoked value or lose a grant; 'conclave kv restore' restores it, and so does a rollback; see 'conclave env rollback --help'"
 	case d.Deleted:
-		return actionRestore, reason
+		return ActionRestore, ""
 	}
-	return actionNewVersion, reason
+	return ActionNewVersion, ""
 }
 
 func (m *merger) count(path, action, reason string) {
 	switch action {
 	case "":
 		return
-	case actionSkip:
+	case ActionSkip:
 		m.out.Skipped++
-	case actionRestore:
+	case ActionRestore:
 		m.out.Missing++
-	case actionReplace:
-		m.out.Replaced++
-		fallthrough
 	default:
 		m.out.Different++
 	}
-	if action != actionSkip {
+	if action != ActionSkip {
 		m.out.Records++
 	}
 	if m.listed[action]++; m.listed[action] <= maxListed && !m.request.OnlyVerifies() {
@@ -246,8 +258,10 @@ func (m *merger) restoreSecret(ctx context.Context, n *namespace, t *target, pat
 		if err := m.admit(tx, t, path, saved); err != nil {
 			return err
 		}
-		switch action, _ := m.decide(tx, t, path, saved); {
-		case action == "", action == actionSkip:
+		switch action, _ := m.decide(tx, n, t, path, saved); {
+		case action == "":
+		case action == ActionSkip:
+			return fault.New(fault.Conflict, "%s was changed during the restore; run the restore again", t.path+path)
 		case t.has(tx, path):
 			return t.engine.Restorer.Apply(m.call(tx, t, path), saved)
 		case existed:
@@ -260,18 +274,29 @@ func (m *merger) restoreSecret(ctx context.Context, n *namespace, t *target, pat
 }
 
 func (m *merger) restoreParts(ctx context.Context, n *namespace, t *target, path string, saved *engine.Record) error {
+	err := n.eachPart(t, path, saved, func(part string, r *engine.Record) error {
+		return m.putUnless(ctx, t, path, part, r, func(tx *state.Tx) error { return m.admit(tx, t, path, saved) })
+	})
+	return cmp.Or(err, ctx.Err())
+}
+
+// eachPart visits the saved records that are restored with a missing secret.
+func (n *namespace) eachPart(t *target, path string, saved *engine.Record, visit func(part string, r *engine.Record) error) error {
 	if t.engine.Restorer.Parts == nil {
 		return nil
 	}
 	parts, err := t.engine.Restorer.Parts(path, saved)
 	for _, part := range parts {
+		if k := t.engine.Records.Of(part); k == nil || k.Restore != engine.RestoreWithSecret {
+			continue
+		}
 		r, err := n.get(t.savedPrefix + part)
-		if k := t.engine.Records.Of(part); err == nil && r != nil && k != nil && k.Restore == engine.RestoreWithSecret {
-			err = m.putUnless(ctx, t, path, part, r, func(tx *state.Tx) error { return m.admit(tx, t, path, saved) })
+		if err == nil && r != nil {
+			err = visit(part, r)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return cmp.Or(err, ctx.Err())
+	return err
 }

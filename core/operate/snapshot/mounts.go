@@ -34,10 +34,10 @@ func (m *merger) remount(ctx context.Context, n *namespace) error {
 	}
 	saved = slices.DeleteFunc(saved, func(e *peerv1.MountTable_Entry) bool {
 		wanted := m.request.Mount
-		return isMethod(e) || wanted != "" && wanted != e.Mount.Path && wanted != m.Mounts.PathOf(now, e.Id+"/")
+		return isMethod(e) || wanted != "" && wanted != cmp.Or(m.Mounts.PathOf(now, e.Id+"/"), e.Mount.Path)
 	})
 	if m.request.Mount != "" && len(saved) == 0 {
-		return fault.New(fault.NotFound, "the snapshot has no secrets engine at %s", n.path+m.request.Mount)
+		return fault.New(fault.NotFound, "the snapshot has no secrets engine at %s; for a moved mount, use its current path", n.path+m.request.Mount)
 	}
 	var added map[string]bool
 	plan := func(tx *state.Tx) (err error) {
@@ -148,8 +148,6 @@ func (m *merger) planMounts(tx *state.Tx, n *namespace, saved []*peerv1.MountTab
 func (m *merger) planPresent(tx *state.Tx, n *namespace, t *target, present *peerv1.MountTable_Entry) (why string) {
 	t.path = n.path + present.Mount.Path + "/"
 	switch e := m.Mounts.Engines[present.Mount.Type]; {
-	case t.engine.Restorer == nil && tx.View.RevisionOf(remountMark(t.prefix)) == 0:
-		return "the mount exists and keeps its current contents, because external accounts or devices depend on them"
 	case e != nil && e.Reads(t.engine.Type):
 		t.engine = e
 	case m.request.MissingOnly || !t.engine.Reads(present.Mount.Type):

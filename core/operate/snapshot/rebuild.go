@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
@@ -23,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
-	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // rebuilder copies namespaces into a cluster that does not have them. They keep their IDs.
@@ -97,8 +94,7 @@ func (s *Store) begin(ctx context.Context, file *snapfile.Summary, why string) e
 			return fault.New(fault.Precondition, "this cluster already has %s, and the snapshot is from another cluster; restore it into a new cluster (see 'conclave operator init')", what)
 		}
 		tx.Put(hold.Restoring, &engine.Record{Value: file.Sum})
-		lost := &conclavev1.LostWrites{Cause: withdrawal.Restore, Cluster: file.Cluster, Nodes: file.Nodes, Since: timestamppb.New(file.Made)}
-		if err := hold.BeginTimelineIn(tx, hold.Loss{LostWrites: lost}, time.Now()); err != nil {
+		if err := hold.BeginTimelineIn(tx, hold.Loss{LostWrites: file.Loss()}, time.Now()); err != nil {
 			return err
 		}
 		return hold.Put(tx, why, s.Host.Node().Now(), "the restore was interrupted: run it again, or start over with a new cluster")

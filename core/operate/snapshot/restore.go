@@ -20,8 +20,8 @@ var (
 	errForeign = fault.New(fault.Precondition, "the snapshot is from another cluster and requires that cluster's key shares: 'conclave operator snapshot restore FILE' prompts for them")
 	errRetired = fault.New(fault.Precondition, "the snapshot is authenticated by keys that the cluster has retired, for example by a rekey, so a holder of old key shares could have forged it; "+
 		"if you trust where it was kept, add --allow-retired-keys, or -force with Vault's CLI")
-	errSelection = fault.New(fault.Precondition, "--mount, --only-namespace, --missing-only and --include-destroyed apply only to a snapshot of this cluster; "+
-		"restore the whole snapshot into a new cluster, or single secrets with 'conclave kv restore'")
+	errSelection = fault.New(fault.Precondition, "a namespace, --mount, --missing-only and --include-destroyed apply only to a snapshot of this cluster; "+
+		"restore the whole snapshot into a new cluster with --namespace /, or single secrets with 'conclave kv restore'")
 )
 
 // restoration is a restore or a verification in progress.
@@ -149,10 +149,13 @@ func (b *restoration) auditFields(file *snapfile.Summary) []audit.Field {
 		{Name: "records", Value: strconv.FormatUint(b.out.Records, 10)},
 	}
 	r := b.request
-	for _, f := range []audit.Field{{Name: "secret", Value: r.Secret}, {Name: "namespace", Value: r.Namespace}, {Name: "mount", Value: r.Mount}, {Name: "only_namespace", Value: r.OnlyNamespace}} {
+	for _, f := range []audit.Field{{Name: "secret", Value: r.Secret}, {Name: "namespace", Value: r.Namespace}, {Name: "mount", Value: r.Mount}} {
 		if f.Value != "" {
 			fields = append(fields, f)
 		}
+	}
+	if b.out.Skipped > 0 {
+		fields = append(fields, audit.Field{Name: "skipped", Value: strconv.FormatUint(b.out.Skipped, 10)})
 	}
 	if r.IncludeDestroyed {
 		fields = append(fields, audit.Field{Name: "include_destroyed", Value: "true"})

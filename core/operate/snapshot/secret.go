@@ -41,8 +41,8 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 	if err := m.admit(before, t, path, saved); err != nil {
 		return err
 	}
-	action, reason := m.decide(before, t, path, saved)
-	if pendingAt := t.engine.Restorer.Pending; pendingAt != nil && action != actionSkip {
+	action, reason := m.decide(before, n, t, path, saved)
+	if pendingAt := t.engine.Restorer.Pending; pendingAt != nil && action != ActionSkip {
 		if pending, err := n.get(entry.Id + "/" + pendingAt(path)); err != nil {
 			return err
 		} else if pending != nil {
@@ -59,7 +59,7 @@ func (b *restoration) oneSecret(ctx context.Context, root *namespace) error {
 	b.batch.commit = func(ctx context.Context, do func(*state.Tx) error) error {
 		_, err := r.Do(ctx, r.Namespace, engine.Write, entry.Mount.Path+"/"+route, input, func(tx *state.Tx) error {
 			switch {
-			case action == actionSkip:
+			case action == ActionSkip:
 				return fault.New(fault.Precondition, "%s cannot be restored: %s", r.Secret, reason)
 			case b.full():
 				return errFull

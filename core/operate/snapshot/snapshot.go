@@ -15,6 +15,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -57,6 +58,9 @@ type Parts struct {
 	// retired.
 	Ring      func() (*keyring.Keyring, error)
 	LeastTerm func(*state.View) (uint32, error)
+	// Entry and IsRevoked are the inventory's EntryIn and IsProvenRevokedIn.
+	Entry     func(tx *state.Tx, now time.Time, m *mount.Mount, name string) (e *engine.Entry, compromised bool, err error)
+	IsRevoked func(tx *state.Tx, now time.Time, m *mount.Mount, name string, version uint32) (bool, error)
 	// Full reports whether the disks of the cluster have no room. Nil means never.
 	Full    func() bool
 	Scratch Scratch

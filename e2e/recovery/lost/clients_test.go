@@ -113,7 +113,8 @@ func TestRestoredNodeKeepsItsClients(t *testing.T) {
 	}
 	c.Run("", "operator", "snapshot", "schedule", "set", "--every", "6h", "--keep", "2", "--dir", backups)
 	saved := func() []string { files, _ := filepath.Glob(filepath.Join(backups, "*.archive")); return files }
-	file := saved()[0]
+	earlier := saved()
+	file := earlier[len(earlier)-1]
 	s.change()
 	serial := c.Run("", "read", "sys/enrollment/self", "--field", "id", "--context", "revoked")
 	c.Run("", "operator", "cert", "revoke", strings.TrimSpace(serial), "--yes")
@@ -135,7 +136,7 @@ func TestRestoredNodeKeepsItsClients(t *testing.T) {
 		t.Errorf("the revoked server: %v", err)
 	}
 	testwait.Eventually(t, func() error {
-		if _, err := os.Stat(file); err != nil || len(saved()) < 2 {
+		if _, err := os.Stat(file); err != nil || len(saved()) <= len(earlier) {
 			return errors.Join(err, errors.New("the schedule must keep the restored snapshot, and save another"))
 		}
 		return nil

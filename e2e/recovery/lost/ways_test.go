@@ -59,10 +59,7 @@ func restart(t *testing.T, c *harness.Cluster) {
 
 func byRestore(t *testing.T) (*harness.Cluster, func(), func() (*harness.Cluster, []string)) {
 	c, file := harness.Start(t, harness.Options{Nodes: 1}), filepath.Join(t.TempDir(), "snapshot")
-	save := func() {
-		time.Sleep(time.Second) // writes in the second of the snapshot count as lost
-		c.Run("", "operator", "snapshot", "save", file)
-	}
+	save := func() { c.Run("", "operator", "snapshot", "save", file) }
 	return c, save, func() (*harness.Cluster, []string) {
 		logs, next := stop(t, c), harness.Start(t, harness.Options{Nodes: 1})
 		next.Run(shares(c), "operator", "snapshot", "restore", file, "--audit", logs[0])

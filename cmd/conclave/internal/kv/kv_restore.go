@@ -18,8 +18,8 @@ to write the secret.
 
 A missing secret is restored with all its versions. An existing secret gets the
 snapshot's latest value as a new version, even if that value has since been
-destroyed. Where no history is kept (kv-v1, or max_versions 1), the current
-value is overwritten.
+destroyed. The command changes nothing if the secret keeps no history (kv-v1, or
+max_versions 1), or if the snapshot's value is compromised or revoked.
 
 A snapshot of another cluster requires that cluster's key shares. In scripts,
 pass them on standard input, one per line.`,
@@ -36,14 +36,7 @@ pass them on standard input, one per line.`,
 				return err
 			}
 			request.Secret, request.Namespace = mount+"/"+path, config.Namespace
-			out, err := snapshot.Send(c, from, &conclavev1.RestoreSnapshotRequest{Verify: true, Secret: request.Secret, Namespace: request.Namespace})
-			switch {
-			case err != nil:
-			case out.GetOwn():
-				out, err = snapshot.Send(c, from, request)
-			default:
-				out, err = snapshot.SendWithShares(c, from, out.GetThreshold(), request)
-			}
+			out, err := snapshot.RestoreSecret(c, from, request)
 			if err != nil {
 				return err
 			}
@@ -51,8 +44,6 @@ pass them on standard input, one per line.`,
 			switch {
 			case out.GetMissing() > 0:
 				text = "Restored %s from the snapshot of %s."
-			case out.GetReplaced() > 0:
-				text = "Overwrote %s with its value from the snapshot of %s. The secret keeps no history, so the previous value is lost."
 			case out.GetDifferent() > 0:
 				text = "Restored the value of %s from the snapshot of %s."
 			}

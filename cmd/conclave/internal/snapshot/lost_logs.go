@@ -134,6 +134,9 @@ func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
 	if later && !own {
 		return nil
 	}
+	if !l.hasComparableRevision(cluster, r) {
+		r.Revision = ""
+	}
 	log := l.log(node)
 	if log.oldest.IsZero() || r.Time.Before(log.oldest) {
 		log.oldest = r.Time
@@ -159,6 +162,15 @@ func (l *lostWrites) add(cluster, node string, r *audit.Record) error {
 		l.pair([2]string{node, r.ID}, r)
 	}
 	return nil
+}
+
+// hasComparableRevision is false if a restore's log is of another cluster than its snapshot. An
+// export names no cluster, and its early records can be those of a predecessor.
+func (l *lostWrites) hasComparableRevision(cluster string, r *audit.Record) bool {
+	if l.loss.Cause != withdrawal.Restore || cluster == l.loss.Cluster {
+		return true
+	}
+	return cluster == "" && !r.Time.Before(l.loss.Since.AsTime().Add(-clockMargin))
 }
 
 // addCheckpoint learns which other logs exist.
@@ -208,7 +220,7 @@ func (l *lostWrites) addRequest(log *nodeLog, request, response *audit.Record) {
 	// another leader had replaced.
 	revision, _ := strconv.ParseUint(response.Revision, 10, 64)
 	if revision != 0 && l.loss.Revision != 0 {
-		onlyCommitted := l.loss.Cause == withdrawal.Promotion || l.loss.FromSnapshot
+		onlyCommitted := l.loss.Cause == withdrawal.Promotion || l.loss.Cause == withdrawal.Restore || l.loss.FromSnapshot
 		lost = revision > l.loss.Revision || request.Time.After(since) && !onlyCommitted || request.Time.After(since.Add(clockMargin))
 		if !lost { // the cluster has this write, so the higher revisions before it were lost earlier
 			log.early = slices.DeleteFunc(log.early, func(e loggedWrite) bool { return e.time.Before(request.Time) })
@@ -327,14 +339,21 @@ func (l *lostWrites) signOfRollback(log *nodeLog) string {
 }
 
 // addLostWrites adds to a restore what the audit logs show after its snapshot.
-func addLostWrites(request *conclavev1.RestoreSnapshotRequest, paths []string, saved *timestamppb.Timestamp) (lostPaths, error) {
-	lost, err := readLost(paths, &conclavev1.LostWrites{Cause: withdrawal.Restore, Since: saved})
+func addLostWrites(request *conclavev1.RestoreSnapshotRequest, paths []string, snapshot string) (lostPaths, error) {
+	if len(paths) == 0 {
+		return nil, nil
+	}
+	file, err := scanFile(snapshot)
+	if err != nil {
+		return nil, err
+	}
+	lost, err := readLost(paths, file.Loss())
 	if err != nil {
 		return nil, err
 	}
 	request.Changes = lost.Changes()
 	request.Logs = lost.Logs()
-	if len(paths) > 0 && !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends.GetSeconds() >= saved.GetSeconds() }) {
+	if !slices.ContainsFunc(request.Logs, func(l *conclavev1.ReplayedLog) bool { return l.Ends.GetSeconds() >= file.Made.Unix() }) {
 		return nil, errors.New("the audit logs end before the snapshot was saved; pass the logs of all nodes of the old cluster")
 	}
 	return lost.paths, nil

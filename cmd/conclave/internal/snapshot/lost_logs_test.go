@@ -2,7 +2,10 @@ package snapshot
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,8 +13,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth/aws"
 	"github.com/conclave-secrets/conclave/core/coretest"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	coresnapshot "github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -24,9 +29,12 @@ func restoreAfter(s, old *coretest.Stage, change func()) (notes string) {
 	if err := old.Core.SaveSnapshot(s.Context(), old.Request(engine.Read, coresnapshot.SavePath, new(conclavev1.Nothing)), &saved); err != nil {
 		s.Fatal(err)
 	}
-	before, logged := timestamppb.Now(), new(conclavev1.RestoreSnapshotRequest)
+	file, logged := filepath.Join(s.TempDir(), "snapshot"), new(conclavev1.RestoreSnapshotRequest)
+	if err := os.WriteFile(file, saved.Bytes(), 0o600); err != nil {
+		s.Fatal(err)
+	}
 	change()
-	if _, err := addLostWrites(logged, []string{old.AuditDir}, before); err != nil {
+	if _, err := addLostWrites(logged, []string{old.AuditDir}, file); err != nil {
 		s.Fatal(err)
 	}
 	request := &coresnapshot.Request{Archive: bytes.NewReader(saved.Bytes()), Shares: old.Init.Shares, Changes: logged.Changes}
@@ -36,6 +44,62 @@ func restoreAfter(s, old *coretest.Stage, change func()) (notes string) {
 	}
 	s.JSON(engine.Write, "sys/hold/confirm", "")
 	return strings.Join(out.Notes, "\n")
+}
+
+// A snapshot's time has whole seconds, so a role from the same second counted as changed, and was
+// deleted. In virtual time, all writes have the same time.
+func TestRestoreComparesRevisions(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		old, s := coretest.New(t, coretest.Options{Cluster: "oldcluster"}).Unseal(), coretest.New(t, coretest.Options{}).Unseal()
+		for _, name := range []string{"kept", "changed", "deleted", "gone"} {
+			old.Write("auth/token/roles/"+name, `{}`)
+		}
+		old.JSON(engine.Delete, "auth/token/roles/gone", "")
+		notes := restoreAfter(s, old, func() {
+			old.Write("auth/token/roles/changed", `{"orphan": true}`)
+			old.JSON(engine.Delete, "auth/token/roles/deleted", "")
+		})
+		if roles := fmt.Sprint(s.JSON(engine.List, "auth/token/roles", "")["keys"]); roles != "[kept]" {
+			t.Errorf("the roles are %s, and the notes:\n%s", roles, notes)
+		}
+
+		l, err := readLost([]string{old.AuditDir}, hold.LastLoss(s.Node.FSM.State()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if changes := l.Changes(); len(changes) != 2 {
+			t.Errorf("a later replay finds %v", changes)
+		}
+	})
+}
+
+func TestTimeDecidesWithoutAComparableRevision(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		cluster, revision string
+		lost              int
+	}{
+		"the snapshot's cluster": {"c", "5", 0},
+		"another cluster":        {"other", "5", 1},
+		"no revision":            {"c", "", 1},
+	} {
+		dir, now := filepath.Join(t.TempDir(), "audit"), time.Now()
+		log, err := audit.Open(audit.Options{Dir: dir, Node: "n1", Cluster: test.cluster})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = log.Append(&audit.Record{Kind: audit.Response, Time: now, Decision: "allowed", Verb: "delete", Path: "auth/token/roles/x", Revision: test.revision})
+		if err := errors.Join(err, log.Close()); err != nil {
+			t.Fatal(err)
+		}
+		l, err := readLost([]string{dir}, &conclavev1.LostWrites{Cause: withdrawal.Restore, Cluster: "c", Revision: 9, Since: timestamppb.New(now.Add(-time.Second))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if changes := l.Changes(); len(changes) != test.lost {
+			t.Errorf("%s: the lost writes are %v", name, changes)
+		}
+	}
 }
 
 func TestRestoreKeepsSecondFactorsAndSigningKeysRevoked(t *testing.T) {

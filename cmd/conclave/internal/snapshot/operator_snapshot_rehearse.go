@@ -191,7 +191,7 @@ func rehearse(c *cobra.Command, source rehearsalSource) (*rehearsal, error) {
 	}
 	cli.Spinner.Start("restoring the snapshot")
 	began = time.Now()
-	if err := s.answer(new(struct{}), shares, "operator", "snapshot", "restore", archive); err != nil {
+	if err := s.answer(new(struct{}), shares, "operator", "snapshot", "restore", archive, "--allow-incomplete"); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)

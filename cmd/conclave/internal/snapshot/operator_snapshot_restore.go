@@ -1,10 +1,12 @@
 package snapshot
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,10 +29,14 @@ func snapshotRestore() *cobra.Command {
 interrupted, run it again to continue.
 
 In the original cluster, missing mounts and secrets are restored, and a changed
-secret gets the snapshot's value as a new version. Destroyed versions stay
-destroyed. Where no history is kept, the value is overwritten. The command lists
-the paths and asks for confirmation. It needs no key shares, and does not change
-tokens, policies, identities or auth methods.
+secret gets the snapshot's value as a new version. The restore covers the current
+namespace and its children. The command lists the paths and asks for
+confirmation. It needs no key shares, and does not change tokens, policies,
+identities or auth methods.
+
+A secret is skipped if it keeps no history, or if its value in the snapshot is
+compromised, revoked, rotated or destroyed. The command names what it omits, and
+then exits with code 2.
 
 A new cluster gets secrets, policies, identities, auth methods and settings, but
 no tokens, SecretIDs or leases. The command prompts for the key shares that were
@@ -45,20 +51,12 @@ Databases accept only their latest passwords. After restoring an older snapshot
 to a new cluster, use --credentials to restore those passwords from the latest
 snapshot.`,
 		Example: `  conclave operator snapshot restore monday.archive --dry-run
-  conclave operator snapshot restore monday.archive --mount team --missing-only
+  conclave operator snapshot restore monday.archive --namespace shop --mount secret --missing-only
   cat share-1 share-2 share-3 | conclave operator snapshot restore monday.archive --audit /mnt/n1/audit --audit /mnt/n2/audit
   conclave operator snapshot restore friday.archive --credentials`,
 		Args: cli.Positional("FILE"),
 		RunE: func(c *cobra.Command, args []string) error {
-			request.Mount, request.OnlyNamespace = cli.TrimSlash(request.Mount), cli.TrimSlash(request.OnlyNamespace)
-			if c.Flags().Changed("mount") && request.Mount == "" || c.Flags().Changed("only-namespace") && request.OnlyNamespace == "" {
-				return cli.Usagef("--mount and --only-namespace need a path")
-			}
-			selects := request.MissingOnly || request.IncludeDestroyed || request.Mount != "" || request.OnlyNamespace != ""
-			if selects && request.Credentials {
-				return cli.Usagef("--credentials restores only the passwords of external systems, and cannot be combined with a selection of mounts or secrets")
-			}
-			if err := checkRestoreScope(c, request, selects); err != nil {
+			if err := setScope(c, request); err != nil {
 				return err
 			}
 			if err := cli.RequireSupportedServer(c); err != nil {
@@ -66,7 +64,7 @@ snapshot.`,
 			}
 			preview := proto.CloneOf(request)
 			preview.Verify, preview.Preview, preview.Credentials = true, true, false
-			plan, err := Send(c, args[0], preview)
+			plan, err := sendPreview(c, args[0], preview)
 			switch {
 			case err != nil:
 				return err
@@ -78,10 +76,12 @@ snapshot.`,
 			case request.Credentials:
 				return cli.Usagef("the snapshot is from this cluster or its disaster recovery partner, and --credentials works only on a new cluster; " +
 					"to take a lost password from it, run `conclave kv restore PATH --from FILE`")
-			case dryRun || plan.GetRecords() == 0 && plan.GetMounts() == 0:
+			case dryRun:
 				return cli.Show(c, ResponseView(plan), previewOf(plan, len(plan.GetSecrets())))
+			case plan.GetRecords() == 0 && plan.GetMounts() == 0:
+				return cmp.Or(cli.Show(c, ResponseView(plan), previewOf(plan, len(plan.GetSecrets()))), checkComplete(c, plan))
 			}
-			if _, err := addLostWrites(request, logs, plan.GetMade()); err != nil {
+			if _, err := addLostWrites(request, logs, args[0]); err != nil {
 				return err
 			}
 			return restoreOwn(c, args[0], request, plan)
@@ -91,26 +91,37 @@ snapshot.`,
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be restored, and change nothing")
 	f.BoolVar(&request.MissingOnly, "missing-only", false, "restore only secrets that have no current value")
 	f.StringVar(&request.Mount, "mount", "", "restore only the mount at this `path`")
-	f.StringVar(&request.OnlyNamespace, "only-namespace", "", "restore only the namespace at this full `path` and its children")
 	f.BoolVar(&request.IncludeDestroyed, "include-destroyed", false, "also restore values that were destroyed after the snapshot")
 	AllowRetiredKeys(c, request)
 	f.StringArrayVar(&logs, "audit", nil, "`directory` or file with an audit log of the old cluster; repeat for each node")
 	f.BoolVar(&request.Credentials, "credentials", false, "restore only the passwords of external systems")
-	return c
+	return cli.WithAllowIncomplete(c, "exit with code 0 although secrets, mounts or namespaces are left out")
 }
 
-// checkRestoreScope handles a configured namespace, which does not limit a restore. Released
-// scripts may run with one, so only a selection is rejected.
-func checkRestoreScope(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest, selects bool) error {
+// setScope limits a request to the configured namespace. A server of 0.7.0 obeys only the field
+// OnlyNamespace.
+func setScope(c *cobra.Command, request *conclavev1.RestoreSnapshotRequest) error {
 	config, err := cli.Config(c)
-	if err != nil || config.Namespace == "" || request.OnlyNamespace != "" {
+	if err != nil {
 		return err
 	}
-	name := cli.Printable(config.Namespace)
-	if selects {
-		return cli.Usagef("the namespace %s does not limit a restore; add --only-namespace %s, or --namespace / to start at the root namespace", name, name)
+	request.Mount, request.OnlyNamespace = cli.TrimSlash(request.Mount), cli.TrimSlash(config.Namespace)
+	request.Namespace = cmp.Or(request.OnlyNamespace, "/")
+	selects := request.MissingOnly || request.IncludeDestroyed || request.Mount != "" || request.OnlyNamespace != ""
+	switch {
+	case c.Flags().Changed("mount") && request.Mount == "":
+		return cli.Usagef("--mount needs a path")
+	case selects && request.Credentials:
+		return cli.Usagef("--credentials restores the passwords of external systems in the whole cluster, and cannot be combined with a namespace or a selection of mounts or secrets")
 	}
-	cli.Warn(c, fmt.Sprintf("the restore covers the whole cluster, not only the namespace %s; --only-namespace %s limits it", name, name))
+	return nil
+}
+
+// checkComplete fails if a restore has omitted anything.
+func checkComplete(c *cobra.Command, r *conclavev1.RestoreSnapshotResponse) error {
+	if n := r.GetSkipped() + uint64(len(r.GetLeft())); n > 0 {
+		return cli.Incomplete(c, "the restore omits %s", cli.Plural(n, "item"))
+	}
 	return nil
 }
 
@@ -128,38 +139,39 @@ func restoreOwn(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 			return err
 		}
 	}
-	out, err := Send(c, path, request)
+	out, err := send(c, path, request)
 	if err != nil {
 		return err
 	}
-	done := cli.Linef("Restored %s and %s. Added a new version to %s, replaced the value of %d and skipped %d.",
+	done := cli.Linef("Restored %s and %s. Added a new version to %s, and skipped %d.",
 		cli.Plural(out.GetMounts(), "mount"), cli.Plural(out.GetMissing(), "missing secret"),
-		cli.Plural(out.GetDifferent()-out.GetReplaced(), "changed secret"), out.GetReplaced(), out.GetSkipped())
-	all := cli.Sections{done, secretPaths(out, pathsAsked), leftOut(out), snapshotNotes(out)}
+		cli.Plural(out.GetDifferent(), "changed secret"), out.GetSkipped())
+	all := cli.Sections{done, secretPaths(out, len(out.GetSecrets())), leftOut(out), snapshotNotes(out)}
 	if out.GetMounts() > 0 {
 		all = append(all, replayAfterRestore(c, nil, plan.GetMade().AsTime()))
 	}
-	return cli.Show(c, ResponseView(out), all)
+	return cmp.Or(cli.Show(c, ResponseView(out), all), checkComplete(c, out))
 }
 
 func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest, known *conclavev1.RestoreSnapshotResponse, logs []string) (err error) {
 	if request.Credentials && len(logs) > 0 {
 		return cli.Usagef("omit --audit: --credentials does not change permissions")
 	}
-	lost, err := addLostWrites(request, logs, known.GetMade())
+	lost, err := addLostWrites(request, logs, path)
 	if err != nil {
 		return err
 	}
-	out, err := SendWithShares(c, path, known.GetThreshold(), request)
+	out, err := sendWithShares(c, path, known.GetThreshold(), request)
 	if err != nil {
 		return err
 	}
-	verb := "Restored"
+	verb, incomplete := "Restored", func() error { return checkComplete(c, out) }
 	if request.Verify {
-		verb = "Would restore"
+		verb, incomplete = "Would restore", func() error { return nil }
 	}
 	if request.Credentials {
-		return cli.Show(c, ResponseView(out), cli.Sections{cli.Linef("%s %s with passwords of external systems.", verb, cli.Plural(out.GetRecords(), "record")), leftOut(out)})
+		done := cli.Linef("%s %s with passwords of external systems.", verb, cli.Plural(out.GetRecords(), "record"))
+		return cmp.Or(cli.Show(c, ResponseView(out), cli.Sections{done, leftOut(out)}), incomplete())
 	}
 	all := cli.Sections{cli.Linef("%s %s in %s and %s (not counting the root namespace).", verb,
 		cli.Plural(out.GetRecords(), "record"), cli.Plural(out.GetMounts(), "mount"), cli.Plural(out.GetNamespaces(), "namespace")), leftOut(out)}
@@ -173,7 +185,7 @@ func restoreNew(c *cobra.Command, path string, request *conclavev1.RestoreSnapsh
 		all = append(all, replayAfterRestore(c, logs, known.GetMade().AsTime()))
 		all = append(all, cli.Line("Only operators are served, and a restored snapshot schedule is paused, until you run `conclave operator confirm`."))
 	}
-	return cli.Show(c, restoreView{out, out.GetMade().AsTime(), lost.view()}, all)
+	return cmp.Or(cli.Show(c, restoreView{out, out.GetMade().AsTime(), lost.view()}, all), incomplete())
 }
 
 func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
@@ -183,9 +195,9 @@ func ownPlan(r *conclavev1.RestoreSnapshotResponse) string {
 		}
 		return "Nothing is missing or different."
 	}
-	return fmt.Sprintf("Restoring the snapshot of %s adds %s and %s.\nIt adds a new version to %s, replaces the value of %d and skips %d.",
+	return fmt.Sprintf("Restoring the snapshot of %s adds %s and %s.\nIt adds a new version to %s, and skips %d.",
 		cli.FormatTime(r.GetMade().AsTime()), cli.Plural(r.GetMounts(), "mount"), cli.Plural(r.GetMissing(), "missing secret"),
-		cli.Plural(r.GetDifferent()-r.GetReplaced(), "changed secret"), r.GetReplaced(), r.GetSkipped())
+		cli.Plural(r.GetDifferent(), "changed secret"), r.GetSkipped())
 }
 
 func previewOf(plan *conclavev1.RestoreSnapshotResponse, most int) cli.Sections {
@@ -238,18 +250,47 @@ type restoreView struct {
 	LostPaths []lostPathView `json:"lost_paths,omitempty"`
 }
 
-// SendWithShares asks for the key shares of a snapshot and sends it with them.
-func SendWithShares(c *cobra.Command, path string, threshold uint32, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+// RestoreSecret restores the one secret of a request. For a snapshot of another cluster, it asks
+// for the key shares.
+func RestoreSecret(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest) (*conclavev1.RestoreSnapshotResponse, error) {
+	preview := &conclavev1.RestoreSnapshotRequest{Verify: true, Secret: request.Secret, Namespace: request.Namespace}
+	plan, err := sendPreview(c, path, preview)
+	if err == nil && !plan.GetOwn() {
+		request.Shares, err = askShares(c, plan.GetThreshold())
+		defer wipeShares(request.Shares)
+		if err == nil {
+			preview.Shares = request.Shares
+			_, err = sendPreview(c, path, preview)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return send(c, path, request)
+}
+
+// sendPreview rejects the plan of a server of 0.7.0 if it would destroy a value.
+func sendPreview(c *cobra.Command, path string, preview *conclavev1.RestoreSnapshotRequest) (*conclavev1.RestoreSnapshotResponse, error) {
+	plan, err := send(c, path, preview)
+	all := plan.GetSecrets()
+	if i := slices.IndexFunc(all, func(s *conclavev1.SnapshotSecret) bool { return s.GetAction() == "replace" }); i >= 0 {
+		return nil, fmt.Errorf("the server would destroy the present value of %s, which keeps no history; upgrade the server, or move the secret away first", cli.Printable(all[i].GetPath()))
+	}
+	return plan, err
+}
+
+// sendWithShares asks for the key shares of a snapshot and sends it with them.
+func sendWithShares(c *cobra.Command, path string, threshold uint32, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
 	request.Shares, err = askShares(c, threshold)
 	defer wipeShares(request.Shares)
 	if err != nil {
 		return nil, err
 	}
-	return Send(c, path, request)
+	return send(c, path, request)
 }
 
-// Send sends a snapshot with a request to the first node that serves.
-func Send(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
+// send sends a snapshot with a request to the first node that serves.
+func send(c *cobra.Command, path string, request *conclavev1.RestoreSnapshotRequest) (out *conclavev1.RestoreSnapshotResponse, err error) {
 	config, err := cli.Config(c)
 	if err != nil {
 		return nil, err

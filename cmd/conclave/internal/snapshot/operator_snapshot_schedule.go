@@ -3,6 +3,7 @@ package snapshot
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -38,78 +39,115 @@ type scheduleStatus struct {
 	Retained uint32       `json:"retained,omitempty"`
 }
 
+// scheduleFlags are the flags of "schedule set".
+type scheduleFlags struct {
+	every     cli.Duration
+	keep      uint32
+	directory string
+	store     storeFlags
+}
+
 func scheduleSet() *cobra.Command {
-	var v scheduleView
-	var every cli.Duration
-	var store storeFlags
-	c := &cobra.Command{
+	var flags scheduleFlags
+	c := cli.WithYes(&cobra.Command{
 		Use: "set", Short: "Schedule snapshots to a directory or an S3-compatible store", Args: cli.Positional(),
-		Long: `Schedule snapshots to a directory or an S3-compatible store. This replaces any
-existing schedule. The leader saves the first snapshot immediately.
+		Long: `Schedule snapshots to a directory or an S3-compatible store. Omitted settings
+keep their values; the defaults apply only to a new schedule. The leader first
+saves a snapshot with the new settings. If that fails, nothing changes.
 
 A directory must exist and be writable on every node that can lead. Under
-systemd, add it to ReadWritePaths. For a bucket, the command prompts for the
-secret key; scripts pass it on standard input or in a file.
+systemd, add it to ReadWritePaths. With --url or --key-id, the command prompts
+for the secret key; scripts pass it on standard input or in a file.
 
-If the new schedule would delete existing snapshots sooner, the command asks for
-confirmation. Without a terminal, they keep their expiration dates unless you
-pass --yes.`,
+A shorter retention also applies to existing snapshots, so the command first
+asks for confirmation.`,
 		Example: `  conclave operator snapshot schedule set --every 6h --keep 28
   conclave operator snapshot schedule set --dir /mnt/backup/conclave
   conclave operator snapshot schedule set --url https://s3.eu-central-1.amazonaws.com --region eu-central-1 \
     --bucket acme-backup --prefix conclave/ --key-id AKIAEXAMPLE --secret-key-file s3.key`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if store.Bucket != "" && !c.Flags().Changed("dir") {
-				v.Directory = ""
-				if err := store.read(c); err != nil {
-					return err
-				}
-			}
-			v.Interval, v.storeView = every.Seconds(), store.storeView
-			cluster, err := cli.Connect(c)
-			if err != nil {
-				return err
-			}
-			if err := cli.Call(c, "write", schedulePath, v, nil); err != nil {
-				return err
-			}
-			status, err := awaitArchive(c, cluster)
-			if err == nil && status.Retained > 0 {
-				err = offerPrune(c, cluster, &status)
-			}
-			if err != nil {
-				return err
-			}
-			return status.show(c)
-		},
-	}
-	_ = every.Set("1d")
+		RunE: cli.WithClient(func(c *cobra.Command, cluster *client.Client, _ []string) error { return flags.set(c, cluster) }),
+	})
+	_ = flags.every.Set("1d")
 	f := c.Flags()
-	f.Var(&every, "every", "interval between snapshots")
-	f.Uint32Var(&v.Keep, "keep", 14, "number of intervals for which a snapshot is kept")
-	f.StringVar(&v.Directory, "dir", "/var/backups/conclave", "`directory` on the leader's machine")
-	f.BoolP("yes", "y", false, "apply a shorter retention to existing snapshots without asking")
-	store.add(c, "bucket to use instead of a directory")
+	f.Var(&flags.every, "every", "interval between snapshots")
+	f.Uint32Var(&flags.keep, "keep", 14, "number of intervals for which a snapshot is kept")
+	f.StringVar(&flags.directory, "dir", "/var/backups/conclave", "`directory` on the leader's machine")
+	flags.store.add(c, "bucket to use instead of a directory")
 	return c
 }
 
-// offerPrune applies the new schedule to the snapshots of previous ones, if the operator agrees.
-func offerPrune(c *cobra.Command, cluster *client.Client, s *scheduleStatus) (err error) {
-	what := fmt.Sprintf("The new schedule keeps snapshots for %s. The previous one keeps %d of the existing snapshots longer.",
-		span.String(time.Duration(s.Schedule.Interval)*time.Duration(s.Schedule.Keep)*time.Second), s.Retained)
-	yes, _ := c.Flags().GetBool("yes")
-	switch {
-	case yes:
-	case cli.MayAsk(c):
-		yes, err = cli.AskYesNo(c, what+"\nDelete them according to the new schedule, the older ones immediately?")
-	default:
-		cli.Warn(c, what+" They keep their expiration dates; add --yes to delete them according to the new schedule.")
+func (f *scheduleFlags) set(c *cobra.Command, cluster *client.Client) error {
+	status, err := readSchedule(c, cluster)
+	isNew := errors.Is(err, client.ErrNotFound)
+	if err != nil && !isNew {
+		return err
 	}
-	if yes {
-		s.Retained = 0
+	if err := f.store.read(c); err != nil {
+		return err
+	}
+	old, next, in := status.Schedule, status.Schedule, f.destination(c)
+	if isNew || c.Flags().Changed("every") {
+		next.Interval = f.every.Seconds()
+	}
+	if isNew || c.Flags().Changed("keep") {
+		next.Keep = f.keep
+	}
+	if isNew && !c.Flags().Changed("bucket") {
+		in["directory"] = f.directory
+	}
+	in["interval_seconds"], in["keep"] = next.Interval, next.Keep
+	shortens := next.Keep < old.Keep || next.retention() < old.retention()
+	if shortens {
+		err := cli.Confirm(c, "The schedule will keep %s and %s, instead of %s and %s. Existing snapshots beyond that are deleted immediately.",
+			cli.Plural(next.Keep, "snapshot"), span.String(next.retention()), cli.Plural(old.Keep, "snapshot"), span.String(old.retention()))
+		if err != nil {
+			return err
+		}
+	}
+	cli.Spinner.Start("saving the first snapshot")
+	if err := cli.Request(c.Context(), cluster, "write", schedulePath, in, nil); err != nil {
+		return err
+	}
+	if status, err = awaitArchive(c, cluster); err == nil && shortens {
+		status.Retained = 0
 		_, err = cluster.Call(c.Context(), "write", "sys/snapshots/prune", nil)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return status.show(c)
+}
+
+// destination returns the settings of the directory or bucket that the command line gives.
+func (f *scheduleFlags) destination(c *cobra.Command) map[string]any {
+	s, in := f.store, map[string]any{}
+	for _, x := range []struct {
+		flag, field string
+		value       any
+	}{
+		{"dir", "directory", f.directory},
+		{"url", "endpoint", s.Endpoint},
+		{"region", "region", s.Region},
+		{"bucket", "bucket", s.Bucket},
+		{"prefix", "prefix", s.Prefix},
+		{"key-id", "access_key_id", s.KeyID},
+		{"session-token-file", "session_token", s.SessionToken},
+		{"ca", "ca", s.CA},
+		{"allow-loopback", "allow_loopback", s.AllowLoopback},
+	} {
+		if c.Flags().Changed(x.flag) {
+			in[x.field] = x.value
+		}
+	}
+	if s.SecretKey != "" || s.keyFile != "" {
+		in["secret_access_key"] = s.SecretKey
+	}
+	return in
+}
+
+// retention is the minimum age at which a snapshot is deleted.
+func (v scheduleView) retention() time.Duration {
+	return time.Duration(min(v.Interval*uint64(v.Keep), math.MaxInt64/uint64(time.Second))) * time.Second
 }
 
 func readSchedule(c *cobra.Command, cluster *client.Client) (s scheduleStatus, err error) {
@@ -117,10 +155,9 @@ func readSchedule(c *cobra.Command, cluster *client.Client) (s scheduleStatus, e
 	return s, err
 }
 
-// awaitArchive waits until a new schedule has made an archive, so that a wrong setting is found
-// now.
+// awaitArchive returns the status once a snapshot has the new settings, so that a restore keeps
+// them.
 func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, error) {
-	cli.Spinner.Start("waiting for the first snapshot")
 	limit, _ := c.Flags().GetDuration("timeout")
 	var set time.Time // the cluster's time just after the schedule was set
 	for end := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
@@ -133,7 +170,7 @@ func awaitArchive(c *cobra.Command, cluster *client.Client) (scheduleStatus, err
 		case err != nil || !s.Due || s.Newest != nil && s.Newest.Created.After(set):
 			return s, err
 		case s.Failure != "":
-			return s, fmt.Errorf("the schedule is set, but its first snapshot failed: %s\nIt has replaced any previous schedule, so no snapshots are saved until you fix the cause or run `schedule set` with working settings", s.Failure)
+			return s, fmt.Errorf("the schedule is set, but saves no snapshots until you fix the cause or set working settings: %s", s.Failure)
 		case time.Now().After(end):
 			return s, errors.New("the schedule is set, but its first snapshot is not ready yet; check with `conclave operator snapshot schedule show`")
 		}

@@ -50,7 +50,8 @@ func (s *storeFlags) add(c *cobra.Command, bucketUsage string) {
 	f.BoolVar(&s.AllowLoopback, "allow-loopback", false, "permit a store at a loopback address")
 }
 
-// read reads the files that the flags name. Without a key file, it asks for the secret key.
+// read reads the files that the flags name. If they name a store or a key ID without a key file, it
+// asks for the secret key.
 func (s *storeFlags) read(c *cobra.Command) error {
 	for _, f := range []struct {
 		path string
@@ -66,7 +67,7 @@ func (s *storeFlags) read(c *cobra.Command) error {
 		*f.to = string(text)
 	}
 	s.SessionToken, s.SecretKey = strings.TrimSpace(s.SessionToken), strings.TrimSpace(s.SecretKey)
-	if s.keyFile != "" {
+	if s.keyFile != "" || s.Endpoint+s.KeyID == "" {
 		return nil
 	}
 	key, err := cli.ReadValue(c, "Secret access key")

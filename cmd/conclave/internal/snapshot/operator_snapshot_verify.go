@@ -32,12 +32,12 @@ authenticate it anywhere. In scripts, pass them on standard input, one per line.
   cat share-1 share-2 share-3 | conclave operator snapshot verify monday.archive --open`,
 		Args: cli.Positional("FILE"),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := Send(c, args[0], &conclavev1.RestoreSnapshotRequest{Verify: true})
+			out, err := send(c, args[0], &conclavev1.RestoreSnapshotRequest{Verify: true})
 			if hasNoCluster(c, err) {
 				return verifyLocally(c, args[0], open, err)
 			}
 			if err == nil && open {
-				out, err = SendWithShares(c, args[0], out.GetThreshold(), &conclavev1.RestoreSnapshotRequest{Verify: true})
+				out, err = sendWithShares(c, args[0], out.GetThreshold(), &conclavev1.RestoreSnapshotRequest{Verify: true})
 			}
 			if err != nil {
 				return err
@@ -57,17 +57,26 @@ func hasNoCluster(c *cobra.Command, failure error) bool {
 	return errors.Is(failure, client.ErrUnavailable) || errors.Is(failure, client.ErrSealed)
 }
 
-// verifyLocally verifies what needs no cluster. Cause says why there is none.
-func verifyLocally(c *cobra.Command, path string, open bool, cause error) error {
+// scanFile verifies the integrity of a snapshot.
+func scanFile(path string) (*snapfile.Summary, error) {
 	f, err := os.Open(path) //nolint:gosec // the user's own file
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer f.Close()
 	cli.Spinner.Start("reading the snapshot")
 	file, err := snapfile.Scan(f, nil)
 	if err != nil {
-		return errors.New(fault.From(err).Msg)
+		return nil, errors.New(fault.From(err).Msg)
+	}
+	return file, nil
+}
+
+// verifyLocally verifies what needs no cluster. Cause says why there is none.
+func verifyLocally(c *cobra.Command, path string, open bool, cause error) error {
+	file, err := scanFile(path)
+	if err != nil {
+		return err
 	}
 	out, state := file.Response(), "intact, but not authenticated; add --open to do that with its key shares"
 	if open {

@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -70,6 +71,9 @@ type Summary struct {
 	Records uint64
 	// Format is the storage format of the records.
 	Format uint32
+	// Revision is that of the last write that the snapshot has. It is 0 for a follower cluster,
+	// whose revisions differ from those that clients got.
+	Revision uint64
 	// Sum is the SHA-256 of the file without its MAC.
 	Sum          []byte
 	keyring, mac []byte
@@ -84,22 +88,22 @@ func Scan(r io.Reader, visit func(name fsm.Name, value []byte) error) (*Summary,
 // Load is Scan that returns the whole state in memory.
 func Load(r io.Reader) (*Summary, *fsm.FSM, error) {
 	machine := fsm.New(fsm.Options{Fatal: func(error) {}}) // its methods return the error too
-	s, err := scan(r, func(body io.Reader, visit func(fsm.Name, fsm.Record) error) error {
+	s, err := scan(r, func(body io.Reader, visit func(fsm.Name, fsm.Record) error) (uint64, error) {
 		if err := machine.Restore(io.NopCloser(body)); err != nil {
-			return err
+			return 0, err
 		}
 		for name, record := range machine.State().Scan("") {
 			if err := visit(name, record); err != nil {
-				return err
+				return 0, err
 			}
 		}
-		return nil
+		return machine.State().Index(), nil
 	}, nil)
 	return s, machine, err
 }
 
-// A stateReader verifies the state in a file, and visits its records.
-type stateReader func(io.Reader, func(fsm.Name, fsm.Record) error) error
+// A stateReader verifies the state in a file, visits its records, and returns its index.
+type stateReader func(io.Reader, func(fsm.Name, fsm.Record) error) (uint64, error)
 
 func scan(r io.Reader, read stateReader, visit func(fsm.Name, []byte) error) (*Summary, error) {
 	r, err := unpack(r)
@@ -126,7 +130,8 @@ func scanPlain(r io.Reader, read stateReader, visit func(fsm.Name, []byte) error
 	s := &Summary{Made: time.Unix(int64(binary.BigEndian.Uint64(header[len(magic)+2:])), 0)}
 	var params []byte
 	var failed error
-	err := read(body, func(name fsm.Name, r fsm.Record) error {
+	var passive bool
+	index, err := read(body, func(name fsm.Name, r fsm.Record) error {
 		s.Records++
 		switch path, open := strings.CutPrefix(string(name), string(fsm.Open(""))); {
 		case !open && visit != nil:
@@ -135,6 +140,8 @@ func scanPlain(r io.Reader, read stateReader, visit func(fsm.Name, []byte) error
 			s.Cluster = string(r.Value)
 		case open && strings.HasPrefix(path, state.OpenMembers):
 			s.Nodes = append(s.Nodes, strings.Clone(path[len(state.OpenMembers):]))
+		case path == state.OpenPassive:
+			passive = true
 		case path == state.OpenFormat:
 			s.Format = state.FormatIn(r.Value)
 		case path == state.OpenParams:
@@ -153,6 +160,9 @@ func scanPlain(r io.Reader, read stateReader, visit func(fsm.Name, []byte) error
 	if s.mac, err = io.ReadAll(file.from); err != nil {
 		return nil, err
 	}
+	if !passive {
+		s.Revision = index
+	}
 	s.Sum = sum.Sum(nil)
 	s.Params, err = seal.ParseParams(params)
 	return s, err
@@ -164,6 +174,11 @@ func (s *Summary) Response() *conclavev1.RestoreSnapshotResponse {
 		ClusterId: s.Cluster, Made: timestamppb.New(s.Made), Records: s.Records,
 		Threshold: uint32(s.Params.Threshold), Shares: uint32(s.Params.Shares), Generation: s.Params.Generation,
 	}
+}
+
+// Loss describes the writes that a restore of the file lacks.
+func (s *Summary) Loss() *conclavev1.LostWrites {
+	return &conclavev1.LostWrites{Cause: withdrawal.Restore, Cluster: s.Cluster, Nodes: s.Nodes, Since: timestamppb.New(s.Made), Revision: s.Revision}
 }
 
 // Origin returns the ID of the cluster that created the keyring of the file.
