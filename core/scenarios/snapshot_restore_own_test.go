@@ -387,3 +387,14 @@ func TestNoFormOfAScopeWidensARestore(t *testing.T) {
 		}
 	}
 }
+
+// A disabled mount keeps its records until the sweep, and they came back with the mount.
+func TestRestoredMountServesNoLeftovers(t *testing.T) {
+	t.Parallel()
+	s := scenario.New(t).Unseal()
+	file := s.Snapshot()
+	s.Must(engine.Write, "secret/data/k", scenario.Put("k", "leftover"))
+	s.Op(engine.Delete, "sys/mounts/secret", "")
+	s.MustRestore(new(snapshot.Request), file)
+	s.ExpectReadError(fault.NotFound)
+}

@@ -78,15 +78,16 @@ func (m *merger) remount(ctx context.Context, n *namespace) error {
 	return nil
 }
 
-// dropLeftovers deletes the RestoreNever records that a deleted mount still has, because the sweep
-// has not reached them. They describe records that the restore replaces.
+// dropLeftovers deletes records that a deleted mount still has, because the sweep has not reached
+// them. RestoreNever records describe those that the restore replaces, and a secret that it skips
+// would be readable again.
 func (m *merger) dropLeftovers(ctx context.Context, t *target) error {
 	if m.request.Verify {
 		return nil
 	}
 	for whole := range t.view.Scan(t.prefix, "") {
 		path := whole[len(t.prefix):]
-		if k := t.engine.Records.Of(path); k == nil || k.Restore != engine.RestoreNever {
+		if k := t.engine.Records.Of(path); k == nil || k.Restore != engine.RestoreNever && k.Restore != engine.RestoreSecret {
 			continue
 		}
 		err := m.batch.add(ctx, t.namespace, len(path), func(tx *state.Tx) error {
