@@ -11,7 +11,6 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
-	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -87,16 +86,15 @@ func (r responder) await(o *conclavev1.Order) error {
 			return err
 		}
 	}
-	if err := r.show(o); err != nil || isComplete(o) {
+	switch err := r.show(o); {
+	case err != nil:
 		return err
+	case o.State != order.Done || order.Count(o.Counts, order.Failed, order.Manual) > 0:
+		return cli.ErrReported
+	case order.NeedsConfirmation(o):
+		return cli.RequireConfirmation(o.Confirmation)
 	}
-	return cli.ErrReported
-}
-
-// isComplete reports whether no target is left, and no node can still serve what the order forbids.
-func isComplete(o *conclavev1.Order) bool {
-	isConfirmed := !order.NeedsConfirmation(o) || confirmation.IsComplete(o.Confirmation)
-	return o.State == order.Done && order.Count(o.Counts, order.Failed, order.Manual) == 0 && isConfirmed
+	return nil
 }
 
 // showSealed replaces the order's last confirmation with that of the seal.
@@ -106,11 +104,10 @@ func (r responder) showSealed(o *conclavev1.Order) error {
 		o.Confirmation = status.GetConfirmation()
 	}
 	headline := cli.Line("The cluster is sealed. The order continues after `conclave operator unseal`.")
-	err := cli.ShowMessage(r.Command, o, cli.Sections{headline, cli.ConfirmationText(o.Confirmation)})
-	if err != nil || confirmation.IsComplete(o.Confirmation) {
+	if err := cli.ShowMessage(r.Command, o, cli.Sections{headline, cli.ConfirmationText(o.Confirmation)}); err != nil {
 		return err
 	}
-	return cli.ErrReported
+	return cli.RequireConfirmation(o.Confirmation)
 }
 
 func breakGlassResume() *cobra.Command {
