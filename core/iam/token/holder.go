@@ -61,11 +61,14 @@ func (s *Store) Holds(v *state.View, h Holder, position uint64, now time.Time) b
 	if !open {
 		return true
 	}
-	switch {
-	case mark == state.HolderSelf && at.Path != "":
+	isValid := func() bool {
 		id, err := s.Caller(home, at.Path)
 		return err != nil || id != nil && id.Stands(home, now)
-	case mark == state.HolderParent && !access.Stand(home, []string{at.Path}, now):
+	}
+	switch {
+	case mark == state.HolderSelf && at.Path != "":
+		return isValid()
+	case mark == state.HolderParent && !letGo(home, at.Path) && !isValid():
 		return false
 	case mark == state.HolderEntity && !identity.Exists(home, strings.TrimPrefix(at.Path, identity.EntitiesPrefix)):
 		return false
