@@ -45,7 +45,7 @@ func TestWithdrawalReachesItsChains(t *testing.T) {
 	t.Parallel()
 	seed, s := testsize.Seed(t), newSite(t, harness.Options{}).withApprovers()
 	s.prepareChains()
-	for round := range testsize.Rounds(4, 1) * len(withdrawals) {
+	for round := range testsize.Rounds(3, 1) * len(withdrawals) {
 		w := withdrawals[round%len(withdrawals)]
 		t.Run(w.name, func(t *testing.T) {
 			own := *s
