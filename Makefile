@@ -5,7 +5,8 @@ TOOL  := $(GO) tool -modfile=tools/pinned/go.mod
 # Building buf takes minutes, so one that is installed goes first.
 BUF   ?= $(or $(shell command -v buf),$(GO) run -modfile=$(CURDIR)/tools/pinned/buf/go.mod github.com/bufbuild/buf/cmd/buf)
 RELEASE = $(shell sed -n 's/^\#\# .* (commit \(.*\))$$/\1/p' CHANGELOG.md | head -n 1)
-OURS   = $(shell git ls-files --cached --others --exclude-standard '*.go' ':!*.pb.go')
+# The names are too many for one command line.
+OURS   = git ls-files -z --cached --others --exclude-standard '*.go' ':!*.pb.go' | xargs -0
 CHECKS := $(GO) run ./tools/checks
 # A target is a directory of e2e, a guarantee such as G4, or packages such as ./govern/...; P is an alias of T.
 T     ?= $(P)
@@ -58,8 +59,8 @@ race: ## run the package tests with the race detector [T=./packages]
 
 lint: conditions generated ## check format, modules, generated code and common mistakes
 	cd api && $(BUF) lint
-	@unformatted=$$($(TOOL) gofumpt -l $(OURS)) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
-	@unwrapped=$$($(GO) run ./tools/comments -l $(OURS)) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
+	@unformatted=$$($(OURS) $(TOOL) gofumpt -l) && test -z "$$unformatted" || { echo "Run make fmt for: $$unformatted"; exit 1; }
+	@unwrapped=$$($(OURS) $(GO) run ./tools/comments -l) && test -z "$$unwrapped" || { echo "Run make fmt for: $$unwrapped"; exit 1; }
 	$(GO) mod tidy -diff
 	$(GO) vet -tags accept,lint ./...
 	$(GO) vet -tags faults ./internal/inject
@@ -82,8 +83,8 @@ lint-other: ## check the example clients, the console's scripts, the release scr
 	actionlint
 
 fmt: ## format the code and wrap its comments
-	@$(GO) run ./tools/comments $(OURS)
-	@$(TOOL) gofumpt -w $(OURS)
+	@$(OURS) $(GO) run ./tools/comments
+	@$(OURS) $(TOOL) gofumpt -w
 
 contract: ## check that the changelog has an upgrade step for each name that the newest release loses
 	git cat-file -e $(RELEASE)

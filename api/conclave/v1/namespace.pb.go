@@ -375,6 +375,8 @@ type ShareNamespaceRequest struct {
 	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	// An age recipient or SSH public key for each key holder. Without recipients, the shares are returned unencrypted.
 	Recipients []string `protobuf:"bytes,3,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	// Has no effect, because shares always need their confirmation. Servers of 0.7.0 require that only with this field.
+	RequireConfirmation bool `protobuf:"varint,4,opt,name=require_confirmation,json=requireConfirmation,proto3" json:"require_confirmation,omitempty"`
 	// Confirms that the shares returned with this value are stored safely, instead of creating shares.
 	Confirmation  string `protobuf:"bytes,5,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -430,6 +432,13 @@ func (x *ShareNamespaceRequest) GetRecipients() []string {
 		return x.Recipients
 	}
 	return nil
+}
+
+func (x *ShareNamespaceRequest) GetRequireConfirmation() bool {
+	if x != nil {
+		return x.RequireConfirmation
+	}
+	return false
 }
 
 func (x *ShareNamespaceRequest) GetConfirmation() string {
@@ -1066,14 +1075,15 @@ const file_conclave_v1_namespace_proto_rawDesc = "" +
 	"\x10NamespaceRequest\"A\n" +
 	"\x13EndNamespaceRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\x12\x14\n" +
-	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\"\xd3\x01\n" +
+	"\x02id\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x02id\"\xd0\x01\n" +
 	"\x15ShareNamespaceRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12$\n" +
 	"\n" +
 	"recipients\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\n" +
-	"recipients\x12(\n" +
-	"\fconfirmation\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\fconfirmation:\x18\x9a\xb2\x19\x14require_confirmationJ\x04\b\x04\x10\x05R\x14require_confirmation\"w\n" +
+	"recipients\x121\n" +
+	"\x14require_confirmation\x18\x04 \x01(\bR\x13requireConfirmation\x12(\n" +
+	"\fconfirmation\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\fconfirmation\"w\n" +
 	"\x0fNamespaceShares\x12\x1c\n" +
 	"\x06shares\x18\x01 \x03(\tB\x04\x88\xb2\x19\x01R\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12(\n" +
