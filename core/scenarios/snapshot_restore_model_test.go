@@ -48,10 +48,8 @@ type restoreWorld struct {
 	prefixes map[restorePlace]string
 	writes   map[restorePlace]uint32
 	values   int
-	// marked has the compromised values of each secret, and markedInSnapshot those that the
-	// snapshot knows of.
-	marked           map[restorePlace][]string
-	markedInSnapshot map[string]bool
+	// marked has the compromised values of each secret.
+	marked map[restorePlace][]string
 }
 
 func TestRandomRestoresKeepToTheirScopeAndLoseNothing(t *testing.T) {
@@ -62,11 +60,6 @@ func TestRandomRestoresKeepToTheirScopeAndLoseNothing(t *testing.T) {
 			w := newRestoreWorld(t, rand.New(rand.NewPCG(seed, uint64(round))))
 			w.play(90)
 			file, saved := w.Snapshot(), w.current()
-			for _, values := range w.marked {
-				for _, value := range values {
-					w.markedInSnapshot[value] = true
-				}
-			}
 			for range 4 {
 				w.play(30)
 				w.restore(file, saved, seen)
@@ -83,7 +76,7 @@ func TestRandomRestoresKeepToTheirScopeAndLoseNothing(t *testing.T) {
 func newRestoreWorld(t *testing.T, random *rand.Rand) *restoreWorld {
 	w := &restoreWorld{
 		Stage: scenario.New(t).Unseal(), random: random, prefixes: map[restorePlace]string{},
-		writes: map[restorePlace]uint32{}, marked: map[restorePlace][]string{}, markedInSnapshot: map[string]bool{},
+		writes: map[restorePlace]uint32{}, marked: map[restorePlace][]string{},
 	}
 	w.NewNamespace("shop").NewNamespace("api")
 	w.NewNamespace("shopping")
@@ -140,6 +133,9 @@ func (w *restoreWorld) play(steps int) {
 		case n < 8:
 			w.compromise(p)
 			w.write(p)
+		case n < 10:
+			w.compromise(p)
+			w.purge(p)
 		case n < 12:
 			w.purge(p)
 		case n < 14 && versioned:
@@ -188,21 +184,21 @@ func (w *restoreWorld) purge(p restorePlace) {
 	} else {
 		w.try(p, engine.Delete, "metadata/"+p.name, "")
 	}
-	w.dropMark(p)
+	w.tidyMarks(p.namespace)
 }
 
 func (w *restoreWorld) disable(of restorePlace) {
 	w.try(restorePlace{namespace: of.namespace, mount: "sys"}, engine.Delete, "mounts/"+of.mount, "")
-	for _, name := range restoreNames {
-		w.dropMark(restorePlace{of.namespace, of.mount, name})
-	}
+	w.tidyMarks(of.namespace)
 }
 
-// dropMark does the leader's cleanup after a purge, which leaves only the snapshot's marks.
-func (w *restoreWorld) dropMark(p restorePlace) {
-	w.marked[p] = slices.DeleteFunc(w.marked[p], func(value string) bool { return !w.markedInSnapshot[value] })
+// tidyMarks does the leader's cleanup after a purge.
+func (w *restoreWorld) tidyMarks(namespace string) {
 	w.CommitDirectly(func(tx *state.Tx) error {
-		tx.In(w.view(p.namespace)).Delete(state.CompromisedPrefix + w.prefixOf(p) + p.name)
+		v := w.view(namespace)
+		for _, path := range w.Services.Inventory.Domain().Tidy[0].Find(v, w.Node.Now()) {
+			tx.In(v).Delete(path)
+		}
 		return nil
 	})
 }

@@ -61,7 +61,7 @@ func (s *Store) Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, state.CompromisedPrefix+"*"),
 		Sys:     engine.Administering(impact.Neutral, s.routes()...),
-		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.Orphans(state.CompromisedPrefix), WhileHeld: true}},
+		Tidy:    []domain.Search{{Job: "tidy", Every: 2 * time.Second, Find: s.orphansExcept(state.CompromisedPrefix, s.keepsMark), WhileHeld: true}},
 		Run:     s.run,
 		Keep:    s.index.keep,
 		Metrics: prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -17,6 +17,21 @@ const manyRecords = 200
 // credential at the same path does not inherit them. The feed must report changes below the prefix.
 // In an idle namespace, the cost does not grow with the number of secrets.
 func (s *Store) Orphans(prefix string) func(*state.View, time.Time) []string {
+	return s.orphansExcept(prefix, func(*state.View, string) bool { return false })
+}
+
+// keepsMark reports whether the mark of an Item.Key outlasts its credential. A restore can bring
+// back a KV secret or a disabled mount, and must then know the values that have leaked.
+func (s *Store) keepsMark(v *state.View, key string) bool {
+	id, _, _ := strings.Cut(key, "/")
+	if id+"/" == corePrefix {
+		return false
+	}
+	m := s.mounts.ByPrefix(v, id+"/")
+	return m == nil || IsKV(m)
+}
+
+func (s *Store) orphansExcept(prefix string, keeps func(v *state.View, key string) bool) func(*state.View, time.Time) []string {
 	var mu sync.Mutex
 	clean := map[string]engine.Revision{} // when a namespace with many records last had no orphans
 	return func(v *state.View, _ time.Time) (found []string) {
@@ -27,7 +42,8 @@ func (s *Store) Orphans(prefix string) func(*state.View, time.Time) []string {
 			below += corePrefix // the feed does not report the credentials of domains
 		}
 		for path := range v.Scan(below, "") {
-			if scanned++; v.RevisionOf(path[len(prefix):]) == 0 {
+			scanned++
+			if key := path[len(prefix):]; v.RevisionOf(key) == 0 && !keeps(v, key) {
 				found = append(found, path)
 			}
 		}

@@ -14,8 +14,9 @@ var (
 	errRevoked     = fault.New(fault.Precondition, "its value in the snapshot is revoked: a worker has seen its issuer reject it; keep the present value, or see 'conclave env rotate --help'")
 )
 
-// checkWithdrawn rejects a saved value that is marked as compromised or proven revoked. A purge
-// removes the cluster's mark, so the snapshot's mark applies unless the secret has lived on.
+// checkWithdrawn rejects a saved value that is marked as compromised or proven revoked. Earlier
+// releases removed a mark with its secret, so the snapshot's mark applies unless the secret has
+// lived on.
 func (m *merger) checkWithdrawn(tx *state.Tx, n *namespace, t *target, path string, saved *engine.Record) error {
 	key, now := t.prefix+path, m.Host.Node().Now()
 	tx.Guard(state.CompromisedPrefix + key)
