@@ -41,7 +41,7 @@ func TestSharesThatNobodyGot(t *testing.T) {
 	if _, err := s.split(r, h, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.replace(context.Background(), nil, r, h, first.id, nil); !fault.Is(err, fault.Unavailable) {
+	if err := s.replace(context.Background(), nil, r, h, first.id); !fault.Is(err, fault.Unavailable) {
 		t.Errorf("the first shares, in whose place others were made: %v", err)
 	}
 }
