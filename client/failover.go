@@ -34,7 +34,7 @@ const (
 // ownPaths operate one cluster. They always go to the configured cluster, so that an operator never
 // seals, promotes or restores another one than the context names.
 var ownPaths = lazyregexp.New(`^/*sys/(alarms|audit(-[a-z]+)?|breakglass|ca|certificates|checklist|dr|evidence|expirations|generate-root|ha-status|health|hold|host-info|init|` +
-	`join(-[a-z]+)?|key-status|leader(-preference)?|lost-writes|members|metrics|profile|rekey|replication|rotate|seal(s|-status)?|share|snapshots?|status|step-down|storage|` +
+	`join(-[a-z]+)?|key-status|leader(-preference)?|lost-writes|member(s|-moves)|metrics|profile|rekey|replication|rotate|seal(s|-status)?|share|snapshots?|status|step-down|storage|` +
 	`time|unseal|upgrade-check|version-history)(/|$)`)
 
 func followsFailover(method string, in any) bool {

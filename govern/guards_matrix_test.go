@@ -18,7 +18,6 @@ import (
 // docs/reference/guards.md lists them.
 var beyondPolicies = map[string]string{
 	"write sys/remount":             "leak",
-	"write sys/mounts/*/tune":       "leak",
 	"delete sys/mounts/*":           "change",
 	"delete sys/namespaces/*":       "change",
 	"write sys/namespaces-seal/*":   "change",

@@ -27,7 +27,7 @@ var mutants = []struct{ name, file, right, wrong string }{
 	{"a deny counts for nothing", "decide.go", "allowed&Deny != 0", "false"},
 	{"a list needs the slash of its rule", "decide.go", "q.Capability&lists != 0", "false"},
 	{"answers need not be wrapped", "limits.go", "most > 0", "false"},
-	{"required parameters may be missing", "limits.go", "!there", "false"},
+	{"required parameters may be missing", "limits.go", `name != ""`, "false"},
 	{"values widen templates", "template.go", `strings.ContainsAny(v, "*+/,")`, "false"},
 }
 

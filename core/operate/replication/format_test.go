@@ -140,7 +140,7 @@ func TestFormatWaitsForTheFollower(t *testing.T) {
 				sum := sha256.Sum256(secret)
 				c.edit(func(tx *state.Tx, r *peerv1.PairRecord) {
 					forgetPartner(tx, r)
-					r.TokenSum, r.TokenExpires = sum[:], time.Now().Add(time.Hour).Unix()
+					r.TokenSum, r.TokenExpires, r.RequireConsent = sum[:], time.Now().Add(time.Hour).Unix(), true
 				})
 				request := &peerv1.LinkRequest{Secret: secret, Standing: standingWith(olderFormat)}
 				check(t, c.accept(t.Context(), random(ed25519.PublicKeySize), request))
