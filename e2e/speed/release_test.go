@@ -37,8 +37,8 @@ func TestTokensAgainstTheRelease(t *testing.T) {
 	now, before := conclave(t, current, current.Leader()).byToken(), conclave(t, released, released.Leader()).byToken()
 	for _, kind := range []string{"a login with a role", "token create"} {
 		a, b := now[kind], before[kind]
-		reads := inTurns(t, 12, time.Second/2, a.way(a.read, mostClients), b.way(b.read, mostClients))
-		harness.Figure(t, "HTTP reads by 64 clients from two clusters of one node with 10,000 secrets, in twelve turns of 0.5 s; the created token is a child of the login's",
+		reads := inTurns(t, 80, time.Second/4, a.way(a.read, mostClients), b.way(b.read, mostClients))
+		harness.Figure(t, "HTTP reads by 64 clients from two clusters of one node with 10,000 secrets, in 80 turns of 0.25 s; the created token is a child of the login's",
 			"CPU at most 1.05", "against the newest release, a read with a token from %s has %s", kind, compared(reads))
 	}
 }
