@@ -93,6 +93,10 @@ def rekey(s: Server) -> None:
     y = s.root.sys
     y.read_rekey_progress()
     nonce = y.start_rekey(require_verification=True)["nonce"]
+    new = y.rekey_multi(s["shares"], nonce)
+    s.settings["shares"] = new["keys"][:3]
+    y.rekey_verify_multi(s["shares"], new["verification_nonce"])
+    nonce = y.start_rekey(require_verification=True)["nonce"]
     y.rekey(s["shares"][0], nonce)
     y.read_rekey_progress()
     new = y.rekey_multi(s["shares"][1:], nonce)
