@@ -7,12 +7,9 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// findUnverifiedShares finds a namespace whose holders have not shown the shares of a rekey. For
-// the cluster's shares, the alarm "rekey" fails the check.
+// findUnverifiedShares finds a rekey whose holders have not shown their new shares. The alarm
+// "rekey" omits namespaces, and comes up to a second late.
 func findUnverifiedShares(ctx context.Context, s *stepSearch) {
-	if s.namespace == "" {
-		return
-	}
 	var v ceremonyView
 	if err := cli.Request(ctx, s.cluster, "read", "sys/rekey/verify", nil, &v); err != nil {
 		s.addFailure("the key shares", err)
