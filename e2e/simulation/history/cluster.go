@@ -75,15 +75,19 @@ const requestTime = 8 * time.Second
 
 // connect returns a client of some nodes.
 func (c *cluster) connect(from *host, as client.Config, nodes ...*node) *client.Client {
-	as.CA, as.Cluster, as.Dial, as.Addresses = c.config.CA, c.config.Cluster, from.Dial, nil
+	as.CA, as.Cluster, as.Dial, as.Addresses = c.config.CA, c.config.Cluster, from.Dial, addressesOf(nodes)
 	as.FailFast = true
 	if as.RequestTimeout == 0 {
 		as.RequestTimeout = requestTime
 	}
-	for _, n := range nodes {
-		as.Addresses = append(as.Addresses, n.address())
-	}
 	return mustHave(client.New(as))
+}
+
+func addressesOf(nodes []*node) (all []string) {
+	for _, n := range nodes {
+		all = append(all, n.address())
+	}
+	return all
 }
 
 // newNode starts a machine with an empty disk.

@@ -129,15 +129,19 @@ func (w *world) setVariable(name, value string) {
 }
 
 // runServer runs a process until the work ends. It connects again when the primary
-// or its nodes have changed.
+// or the addresses of its nodes have changed.
 func (w *world) runServer(identity client.Config, run func(context.Context, *client.Client)) {
 	w.repeat(time.Second, func() {
 		nodes := w.primary.nodes()
+		addresses := addressesOf(nodes)
+		isCurrent := func() bool {
+			return slices.Equal(nodes, w.primary.nodes()) && slices.Equal(addresses, addressesOf(nodes))
+		}
 		ctx, cancel := context.WithCancel(w.working)
 		defer cancel()
 		go func() {
 			defer cancel()
-			for sleep.For(ctx, 5*time.Second) && slices.Equal(nodes, w.primary.nodes()) {
+			for sleep.For(ctx, 5*time.Second) && isCurrent() {
 			}
 		}()
 		c := nodes[0].cluster.connect(w.office, identity, nodes...)
