@@ -101,6 +101,7 @@ func TestPreviewsLeaveNoRecords(t *testing.T) {
 			}
 			return all
 		}
+		isOrdinary := func(path string) bool { return strings.HasSuffix(path, "/ordinary") }
 		baseline := records()
 		for batch := range testsize.Rounds(6, 1) {
 			for n := range 500 {
@@ -119,6 +120,9 @@ func TestPreviewsLeaveNoRecords(t *testing.T) {
 			if n := len(records()) - len(baseline); n != 502 {
 				t.Errorf("%d records for 500 previews, one mark and one list of readers", n)
 			}
+			// The mark stays, because a restore can bring the preview back.
+			mark := strings.TrimSuffix(baseline[slices.IndexFunc(baseline, isOrdinary)], "ordinary") + first
+			baseline = slices.Sorted(slices.Values(append(baseline, "core/compromised/"+mark)))
 			s.Advance(8 * 24 * time.Hour)
 			stop := s.RunJobs("tidy", "readers")
 			<-time.After(2 * time.Minute)
