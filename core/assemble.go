@@ -65,7 +65,7 @@ import (
 // then the features.
 func New(cfg Config) *Core {
 	cfg.Logger = redact.Logger(cfg.Logger)
-	c := &Core{cfg: cfg, durations: trail.NewDurations(), writeLocks: newWriteLocks()}
+	c := &Core{cfg: cfg, durations: trail.NewDurations()}
 	c.host = host{c}
 	c.mounts = mount.NewRouter(cfg.Engines, trail.AuditRoles(cfg.Methods))
 	c.streams = streams.New(&c.feed, c.streamBarrier)

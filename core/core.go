@@ -56,6 +56,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/seals"
 	"github.com/conclave-secrets/conclave/core/operate/snapshot"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
+	"github.com/conclave-secrets/conclave/core/precedence"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/streams"
 	"github.com/conclave-secrets/conclave/core/trail"
@@ -185,7 +186,7 @@ type Core struct {
 
 	inlines            state.Cache[credential, struct{}, *inline]
 	parsed             state.Parsed
-	writeLocks         *writeLocks
+	writers            precedence.Queue
 	durations          trail.Durations
 	waiting            member.Waiting
 	anonymous, fetches trail.Anonymous

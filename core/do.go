@@ -156,8 +156,8 @@ func (c *call) read(ctx context.Context) outcome {
 // conflict. It does not verify the leadership first, because the commit does. A result that commits
 // nothing lacks that proof, so it is computed again after a verification.
 func (c *call) write(ctx context.Context) outcome {
-	var lock writeLock // after a conflict, the writers of a record go one at a time
-	defer lock.release()
+	writer := c.core.writers.Writer()
+	defer writer.Leave()
 	for leadershipVerified := false; ; {
 		if leadershipVerified {
 			if _, _, err := c.core.node.View(ctx); err != nil {
@@ -185,6 +185,7 @@ func (c *call) write(ctx context.Context) outcome {
 				leadershipVerified = true
 				continue
 			}
+			writer.Leave()
 			if a.err == nil && a.isResumed() {
 				c.committed = &committed{attempt: a, revision: s.Index()}
 				return outcomeHasEffects
@@ -203,7 +204,7 @@ func (c *call) write(ctx context.Context) outcome {
 		if c.request.isFirstSend() && !a.responseInMemory {
 			a.tx.Guard(c.storedResponsePath(a)) // a retry may store its response first
 		}
-		verdict, err := c.core.node.Propose(ctx, a.tx.Txn()) // step 8
+		verdict, err := writer.Propose(ctx, c.core.node, a.tx.Txn()) // step 8
 		c.request.responseInMemory = a.responseInMemory && (err == nil && verdict.Committed() || fault.Is(err, fault.Unknown))
 		if c.noteUndecided(a, err) {
 			return outcomeUndecided
@@ -215,17 +216,14 @@ func (c *call) write(ctx context.Context) outcome {
 		}
 		claim.Drop()
 		if err == nil && !verdict.Committed() {
-			if contended, wait := a.tx.Contended(verdict.Failed); wait {
-				err = lock.take(ctx, c.core.writeLocks, string(contended))
-			}
-			if err == nil {
+			if err = writer.Wait(ctx); err == nil {
 				continue
 			}
 		}
 		if err != nil {
 			a.err, a.errIsFinal = err, false
 		}
-		lock.release() // the next writer need not wait for the records of this call
+		writer.Leave() // the next writer need not wait for the records of this call
 		c.recorded.tookEffect = a.err == nil || fault.Is(a.err, fault.Unknown)
 		a.err = c.writeError(a)
 		return c.finish(ctx, a, verdict.Revision)

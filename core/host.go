@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/operate/unseal"
+	"github.com/conclave-secrets/conclave/core/precedence"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/core/trail"
@@ -30,6 +31,8 @@ func (h host) Node() domain.Node          { return h.core.node }
 func (h host) Logger() *slog.Logger       { return h.core.cfg.Logger }
 func (h host) State() *fsm.State          { return h.core.cfg.FSM.State() }
 func (h host) View() (*state.View, error) { return state.Unsealed(h.State()) }
+
+func (h host) Writer() precedence.Writer { return h.core.writers.Writer() }
 
 func (h host) Use() (done func(), err error) {
 	_, done, err = h.core.use()

@@ -3,6 +3,7 @@ package domain
 import (
 	"context"
 
+	"github.com/conclave-secrets/conclave/core/precedence"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -36,8 +37,10 @@ func Read(host Host, do func(root *state.View) error) error {
 // was something to commit. If a record changes that do has read, do is called again. The audit
 // events and effects of the transaction follow its commit, so an error can accompany a commit.
 func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (committed bool, err error) {
+	w := host.Writer()
+	defer w.Leave()
 	for range maxRaces {
-		revision, err := Try(ctx, host, func(tx *state.Tx) error {
+		revision, err := try(ctx, host, &w, func(tx *state.Tx) error {
 			if err := do(tx); err != nil {
 				return err
 			}
@@ -45,6 +48,9 @@ func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (commit
 		})
 		if err != ErrConflict {
 			return revision != 0, err
+		}
+		if err := w.Wait(ctx); err != nil {
+			return false, err
 		}
 	}
 	return false, ErrMoved
@@ -54,8 +60,14 @@ func Change(ctx context.Context, host Host, do func(tx *state.Tx) error) (commit
 // revision is 0 unless something was committed. A change that a follower cluster may not make is a
 // conflict.
 func Try(ctx context.Context, host Host, do func(tx *state.Tx) error) (revision uint64, err error) {
+	w := host.Writer()
+	defer w.Leave()
+	return try(ctx, host, &w, do)
+}
+
+func try(ctx context.Context, host Host, w *precedence.Writer, do func(tx *state.Tx) error) (revision uint64, err error) {
 	var tx *state.Tx
-	revision, err = TryTxn(ctx, host, func(root *state.View) (fsm.Txn, error) {
+	revision, err = tryTxn(ctx, host, w, func(root *state.View) (fsm.Txn, error) {
 		tx = root.Begin(true)
 		if err := do(tx); err != nil || !tx.Changed() {
 			return fsm.Txn{}, err
@@ -73,6 +85,12 @@ func Try(ctx context.Context, host Host, do func(tx *state.Tx) error) (revision 
 
 // TryTxn is Try for changes that are already encrypted, such as replicated records.
 func TryTxn(ctx context.Context, host Host, build func(root *state.View) (fsm.Txn, error)) (revision uint64, err error) {
+	w := host.Writer()
+	defer w.Leave()
+	return tryTxn(ctx, host, &w, build)
+}
+
+func tryTxn(ctx context.Context, host Host, w *precedence.Writer, build func(root *state.View) (fsm.Txn, error)) (revision uint64, err error) {
 	var txn fsm.Txn
 	err = Read(host, func(root *state.View) (err error) {
 		txn, err = build(root)
@@ -81,7 +99,7 @@ func TryTxn(ctx context.Context, host Host, build func(root *state.View) (fsm.Tx
 	if err != nil || len(txn.Changes) == 0 {
 		return 0, err
 	}
-	return propose(ctx, host, txn)
+	return revisionOf(w.Propose(ctx, host.Node(), txn))
 }
 
 // SwapOpen replaces a record of the open area if it still has a revision. A nil value removes the
@@ -93,12 +111,11 @@ func SwapOpen(ctx context.Context, host Host, path string, revision uint64, valu
 
 // CommitOpen is SwapOpen for several records.
 func CommitOpen(ctx context.Context, host Host, txn fsm.Txn) error {
-	_, err := propose(ctx, host, txn)
+	_, err := revisionOf(host.Node().Propose(ctx, txn))
 	return err
 }
 
-func propose(ctx context.Context, host Host, txn fsm.Txn) (revision uint64, err error) {
-	verdict, err := host.Node().Propose(ctx, txn)
+func revisionOf(verdict fsm.Verdict, err error) (uint64, error) {
 	switch {
 	case err != nil:
 		return 0, err

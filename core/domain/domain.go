@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/placement"
+	"github.com/conclave-secrets/conclave/core/precedence"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -83,6 +84,8 @@ type Host interface {
 	View() (*state.View, error)
 	// Use keeps the keys until done is called.
 	Use() (done func(), err error)
+	// Writer orders the attempts of one change among those of all requests and jobs.
+	Writer() precedence.Writer
 	// Finish adds the events and fences that a job's transaction implies. It rejects one that
 	// changes secrets without a decision (see guard.Verify), or whose job must pause for a hold.
 	Finish(ctx context.Context, tx *state.Tx) error

@@ -1,10 +1,6 @@
 package state
 
-import (
-	"strings"
-
-	"github.com/conclave-secrets/conclave/fsm"
-)
+import "strings"
 
 // fence lies in each namespace and changes with every record below a marked prefix. These records
 // decide together what callers may do, and are too many for each write to guard them all.
@@ -25,28 +21,4 @@ func (t *Tx) fenced(path string) bool {
 		}
 	}
 	return strings.HasPrefix(path, AliasesPrefix) && len(t.View.Spellings(path)) > 0
-}
-
-// Contended returns the record for which the transaction should wait its turn, after guards have
-// failed. Those who have only read a fence are many and do not disturb each other: they can all
-// try again at once.
-func (t *Tx) Contended(failed []fsm.Name) (name fsm.Name, wait bool) {
-	for _, name := range failed {
-		if !t.passes(name) {
-			return name, true
-		}
-	}
-	return "", false
-}
-
-func (t *Tx) passes(failed fsm.Name) bool {
-	for path := range t.guards {
-		if !strings.HasSuffix(path, fence) || t.writes[path] != nil {
-			continue
-		}
-		if name, _, within := t.locate(path); within == fence && name == failed {
-			return true
-		}
-	}
-	return false
 }

@@ -65,7 +65,7 @@ var layers = map[string]string{
 // coreGroups are the directories in core, from the lowest group to the highest. A package may
 // import its own group and lower ones. The empty name is the request path, package core itself.
 var coreGroups = [][]string{
-	{"access", "approval/required", "copies", "domain", "journal", "mount", "policy", "stale", "state", "streams", "teams", "trail"},
+	{"access", "approval/required", "copies", "domain", "journal", "mount", "policy", "precedence", "stale", "state", "streams", "teams", "trail"},
 	{"iam"},
 	{"approval", "webhook"},
 	{"operate"},

@@ -12,6 +12,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/precedence"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/keyring"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -53,6 +54,8 @@ func (*fakeHost) Logger() *slog.Logger              { return slog.New(slog.Disca
 func (*fakeHost) Use() (func(), error)              { return func() {}, nil }
 func (*fakeHost) Note(string, ...audit.Field) error { return nil }
 func (h *fakeHost) View() (*state.View, error)      { return h.view(), nil }
+
+func (*fakeHost) Writer() precedence.Writer { return new(precedence.Queue).Writer() }
 
 func (h *fakeHost) view() *state.View {
 	v, _ := state.From(h.State())
