@@ -164,8 +164,11 @@ func (r *request) reachCard(name string) view.Block {
 		}
 		t := view.NewTable("Secret", "Access", "Policy", "Through").Or("No access to existing secrets was found", "", "")
 		for _, g := range accessreport.MergeRules(out.Grants) {
-			t.Add(view.Cell{view.Path(g.Path), view.Tag(g.Environment)}, append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy,
+			t.Add(view.Cell{view.Path(g.Path), view.Tag(g.Environment)}, accessOf(g), g.Policy,
 				view.Cell{view.Muted(g.Through), view.Detail(g.Login), view.Detail(g.Condition)})
+		}
+		if slices.ContainsFunc(out.Grants, isBlocked) {
+			c.Add(view.Notice{Tone: view.Bad, Text: "A break-glass order denies the access that is marked as blocked, until the order is lifted."})
 		}
 		if next := out.GetNextAfter(); next != "" {
 			t.Next = r.here("secret", next)

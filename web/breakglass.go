@@ -111,7 +111,7 @@ func proposePage(r *request) (*view.Page, error) {
 		if err != nil {
 			return err
 		}
-		page.Add(view.Results{planCard(plan)})
+		page.Add(view.Results{r.planCard(plan)})
 		form.Fields[0].Value, form.Buttons[0].Secondary = digestOf(in), true
 		form.Buttons = append(form.Buttons, view.Submit{Text: "Propose order", Do: "propose", Danger: true, Denial: cmp.Or(plan.Obstacle, r.denial("update "+ordersPath))})
 		if r.action() != "propose" {
@@ -120,15 +120,19 @@ func proposePage(r *request) (*view.Page, error) {
 		if r.field("previewed") != form.Fields[0].Value {
 			return fault.New(fault.Conflict, "the selector or the actions have changed; check the new preview, and propose again")
 		}
-		in["incident"], in["reason"] = r.field("incident"), r.field("reason")
-		in["expires"] = time.Now().Add(approvalTime).Truncate(time.Second)
-		o, err := call[conclavev1.Order](r, "write", ordersPath, in)
-		return r.finish(err, orderLink(o.Statement.GetId()), "Proposed the order. It requires %s.", plural(o.Required, "approval"))
+		return r.proposeOrder(in, r.field("incident"))
 	})
 	return page, nil
 }
 
-func planCard(plan *conclavev1.Plan) *view.Card {
+func (r *request) proposeOrder(in fields, incident string) error {
+	in["incident"], in["reason"] = incident, r.field("reason")
+	in["expires"] = time.Now().Add(approvalTime).Truncate(time.Second)
+	o, err := call[conclavev1.Order](r, "write", ordersPath, in)
+	return r.finish(err, orderLink(o.Statement.GetId()), "Proposed the order. It requires %s.", plural(o.Required, "approval"))
+}
+
+func (r *request) planCard(plan *conclavev1.Plan) *view.Card {
 	card := view.NewCard("What this order would affect", warnings(slices.Concat(lines(plan.Obstacle), plan.Consequences, plan.Warnings))...)
 	card.Note = plural(order.Count(plan.Counts), "target") + ", " + plural(plan.Required, "approval") + " required"
 	var readers, stopped, recipients view.Cell
@@ -142,7 +146,7 @@ func planCard(plan *conclavev1.Plan) *view.Card {
 		recipients = append(recipients, view.Tag(w.Webhook+" at "+w.Host))
 	}
 	facts := view.Facts{}.With("Targets", countsOf(plan.Counts)).With("Readers", readers).With("Stopped readers", stopped).With("Webhooks that receive values", recipients)
-	return card.Add(facts, targetTable(plan.Targets), exclusionsOf(plan.Exclusions))
+	return card.Add(facts, r.targetTable(plan.Targets), exclusionsOf(plan.Exclusions))
 }
 
 func countsOf(counts []*conclavev1.OrderCount) (all view.Cell) {
@@ -150,14 +154,6 @@ func countsOf(counts []*conclavev1.OrderCount) (all view.Cell) {
 		all = append(all, view.Badge(toneOf(c.Status), c.Kind+": "+number(c.Count)+" "+c.Status))
 	}
 	return all
-}
-
-func targetTable(targets []*conclavev1.OrderTarget) *view.Table {
-	t := view.NewTable("Target", "Kind", "Status").Or("No targets", "", "")
-	for _, x := range targets {
-		t.Add(view.Cell{view.Mono(cmp.Or(x.Name, x.Id)), view.Tag(x.Namespace), view.Detail(x.Detail)}, view.Muted(x.Kind), badge(x.Status))
-	}
-	return t
 }
 
 func exclusionsOf(all []*conclavev1.OrderExclusion) (items view.Items) {

@@ -96,9 +96,11 @@ var pages = map[string]handler{
 	"audit/live":     liveAuditPage,
 	"audit/delivery": deliveryPage,
 
-	"breakglass":       ordersPage,
-	"breakglass/new":   proposePage,
-	"breakglass/order": orderPage,
+	"breakglass":        ordersPage,
+	"breakglass/new":    proposePage,
+	"breakglass/order":  orderPage,
+	"breakglass/lift":   liftOrderPage,
+	"breakglass/accept": acceptResidualPage,
 
 	"cluster": clusterPage,
 

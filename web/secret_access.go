@@ -6,6 +6,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/accessreport"
+	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
@@ -60,7 +61,7 @@ func (r *request) grantsCard(s *secret) view.Block {
 				who = view.Cell{view.Text(user), view.Detail(g.Login)}
 			}
 			t.Add(append(who, view.Tag(g.Namespace)),
-				append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect)), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
+				accessOf(g), g.Policy, view.Cell{view.Muted(g.Through), view.Detail(g.Condition)})
 		}
 		if next := out.GetNextAfter(); next != "" {
 			t.Next = r.here("identity", next)
@@ -68,6 +69,12 @@ func (r *request) grantsCard(s *secret) view.Block {
 		c.Add(t, view.Notes(append(prefixed("Also readable outside Conclave: ", out.Copies), out.NotCovered...)))
 		return err
 	})
+}
+
+func isBlocked(g *conclavev1.AccessGrant) bool { return strings.Contains(g.Condition, order.Blocked) }
+
+func accessOf(g *conclavev1.AccessGrant) view.Cell {
+	return append(each(g.Access, view.Tag), badge("indirect").If(g.Indirect), view.Badge(view.Bad, "Blocked").If(isBlocked(g)))
 }
 
 const mayCopies = "read sys/copies"

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -21,7 +22,8 @@ import (
 // slow is how long an order may run without an alarm.
 const slow = 5 * time.Minute
 
-// watch keeps the alarms up to date, and drops the cut-offs that refuse nothing any more.
+// watch keeps the alarms up to date, notices replaced secrets, and drops the cut-offs that refuse
+// nothing any more.
 func (s *Store) watch(ctx context.Context, _ uint64) error {
 	var raised map[string]string
 	raise := func(now map[string]string) {
@@ -38,6 +40,7 @@ func (s *Store) watch(ctx context.Context, _ uint64) error {
 		raised = now
 	}
 	defer raise(nil)
+	settled := map[string]uint64{}
 	for pause := time.Duration(0); sleep.About(ctx, pause); {
 		began := time.Now()
 		err := domain.Read(s.Host, func(root *state.View) error {
@@ -45,6 +48,9 @@ func (s *Store) watch(ctx context.Context, _ uint64) error {
 			raise(all)
 			return err
 		})
+		if err := s.noticeReplaced(ctx, settled); err != nil && ctx.Err() == nil {
+			s.Host.Logger().Warn("cannot check whether the secrets of a break-glass order were replaced", "cause", fault.Detail(err))
+		}
 		if pause = min(max(time.Second, 100*time.Since(began)), 10*time.Second); err == nil {
 			_, err = domain.Change(ctx, s.Host, s.prune)
 		}

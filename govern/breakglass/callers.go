@@ -9,12 +9,15 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -34,10 +37,13 @@ func (f *search) findCredentials(in *space) error {
 	}
 	verified := state.VerifiedTime(f.root, f.now) // what only seems expired returns with correct clocks
 	for kind, prefix := range map[string]string{kindCertificate: access.CertificatesPrefix, kindToken: token.Prefix} {
-		for record, x := range in.Scan(prefix, "") {
-			hit, err := f.isSelected(in, record, x)
-			if err == nil && hit && access.Lives(x, verified) {
-				err = f.addCredential(in, kind, record)
+		for r := range in.Sweep(prefix) {
+			hit, err := f.isSelected(in, r.Path, r.Index, r.Decode)
+			if hit {
+				f.selected[in.Key(r.Path)] = true
+			}
+			if err == nil && hit && access.Lives(r.Index, verified) {
+				err = f.addCredential(in, kind, r.Path)
 			}
 			if err != nil {
 				return err
@@ -74,33 +80,55 @@ func (f *search) addCredential(in *space, kind, record string) error {
 	return f.takeLogin(in, c.ID, c.Name, c.Entity.ID)
 }
 
+// decoder decodes at least some fields of a credential's record.
+type decoder func(proto.Message, state.Fields) error
+
 // isSelected reports whether a credential is selected, or one that it was made with.
-func (f *search) isSelected(in *space, record string, x *engine.Index) (bool, error) {
-	if hit, known := f.selected[in.Key(record)]; known || x == nil {
-		return hit, nil
-	}
-	who, err := f.whoHas(in, record, x)
+func (f *search) isSelected(in *space, record string, x *engine.Index, decode decoder) (bool, error) {
+	who, err := f.whoHas(in, record, x, decode)
 	if err != nil {
 		return false, err
 	}
-	hit := f.table.Selects(f.root, f.scope, &who)
-	if !hit && !access.IsCertificate(record) && token.IndexOf(x).Parent != "" {
-		home, parent := access.Parent(in.View, token.IndexOf(x).Parent)
-		hit, err = f.isSelected(&space{View: home}, parent, home.Index(parent))
+	if hit := f.table.Selects(f.root, f.scope, &who); hit || access.IsCertificate(record) || token.IndexOf(x).Parent == "" {
+		return hit, nil
 	}
-	f.selected[in.Key(record)] = hit
+	home, parent := access.Parent(in.View, token.IndexOf(x).Parent)
+	hit, known := f.selected[home.Key(parent)]
+	if known || home.Index(parent) == nil {
+		return hit, nil
+	}
+	hit, err = f.isSelected(&space{View: home}, parent, home.Index(parent), func(m proto.Message, _ state.Fields) error {
+		proto.Reset(m)
+		_, err := state.Read(home.Begin(false), parent, m)
+		return err
+	})
+	f.selected[home.Key(parent)] = hit
 	return hit, err
 }
 
+// whoRecords are what whoHas decodes into, one credential after the other.
+type whoRecords struct {
+	certificate                    conclavev1.Certificate
+	token                          peerv1.TokenRecord
+	certificateFields, tokenFields state.Fields
+}
+
+func newWhoRecords() *whoRecords {
+	w := new(whoRecords)
+	w.certificateFields, w.tokenFields = state.FieldsOf(&w.certificate, "name", "entity_id"), state.FieldsOf(&w.token, "address", "entity_id", "login")
+	return w
+}
+
 // whoHas is cutoff.WhoIs for a record, which it opens only if the scope asks for what is in it.
-func (f *search) whoHas(in *space, record string, x *engine.Index) (cutoff.Who, error) {
+func (f *search) whoHas(in *space, record string, x *engine.Index, decode decoder) (cutoff.Who, error) {
 	who := cutoff.Who{Namespace: in.Namespace()}
 	if access.IsCertificate(record) {
 		who.ID, who.Serial = access.FirstSerial(record, nil), access.FirstSerial(record, x)
 		if f.scope.Certificate == "" && f.scope.Canary == "" && !f.scope.NamesIdentities() {
 			return who, nil
 		}
-		c, err := state.Read(in.Begin(false), record, new(conclavev1.Certificate))
+		c := &f.who.certificate
+		err := decode(c, f.who.certificateFields)
 		if who.Certificate = c.Name; err == nil && c.EntityId != "" {
 			who.Entity, err = f.entity(in.View, c.EntityId, new(peerv1.LoginRecord))
 		}
@@ -110,7 +138,8 @@ func (f *search) whoHas(in *space, record string, x *engine.Index) (cutoff.Who, 
 	if !f.scope.NamesIdentities() && f.scope.Network == "" {
 		return who, nil
 	}
-	r, err := state.Read(in.Begin(false), record, new(peerv1.TokenRecord))
+	r := &f.who.token
+	err := decode(r, f.who.tokenFields)
 	if who.Created, _ = netip.AddrFromSlice(r.Address); err == nil && r.EntityId != "" && f.scope.NamesIdentities() {
 		who.Entity, err = f.entity(in.View, r.EntityId, cmp.Or(r.Login, new(peerv1.LoginRecord)))
 	}
@@ -145,7 +174,7 @@ func (f *search) findEntities(in *space) error {
 			continue
 		}
 		if f.has(order.Revoke, order.Disable, order.Quarantine) {
-			f.add(in, kindEntity, record, e.ID, e.Subject.Entity.Name)
+			f.addEntity(in, e)
 		}
 		f.noteEntity(e)
 		if f.ids[e.ID] = true; f.scope.Whole() {
@@ -157,6 +186,18 @@ func (f *search) findEntities(in *space) error {
 		}
 	}
 	return nil
+}
+
+// addEntity prefers a login to a name that was generated from the ID.
+func (f *search) addEntity(in *space, e *access.Entity) {
+	name := e.Subject.Entity.Name
+	if name == "entity_"+e.ID {
+		tx := in.Begin(false)
+		if stored, _ := f.Identities.Find(tx, e.ID); stored != nil { // it was read a moment ago
+			name = people.Directory{Mounts: f.Mounts, Identities: f.Identities}.NameOf(tx, f.now, stored)
+		}
+	}
+	f.add(in, kindEntity, identity.EntitiesPrefix+e.ID, e.ID, name)
 }
 
 // addLogins adds what an entity gets by the roles that it has logged in by. Its tokens may all have

@@ -208,14 +208,11 @@ func (s createdSearch) addCreated(record, id, name, creator, revocation string) 
 
 // isHeldByCreatedBatch reports whether a lease belongs to a batch token that the order revokes
 // because a selected caller created it.
-func (f *search) isHeldByCreatedBatch(in *space, lease string) (bool, error) {
-	x := in.Index(lease)
-	if x == nil || len(f.creators) == 0 {
+func (f *search) isHeldByCreatedBatch(in *space, lease string, holder token.Holder) (bool, error) {
+	at, mark := state.RecordOf(holder.Name)
+	if isStored := mark == state.HolderSelf && at.Path != ""; isStored || len(f.creators) == 0 {
 		return false, nil
 	}
-	if at, mark := state.RecordOf(token.HolderOf(x).Name); mark == state.HolderSelf && at.Path != "" { // a stored credential
-		return false, nil
-	}
-	r, err := state.Read(in.Begin(false), lease, new(peerv1.LeaseRecord))
+	r, err := state.Read(in.Begin(false), mount.Leases+lease, new(peerv1.LeaseRecord))
 	return f.creatorIn(r.GetCreators()) != "", err
 }

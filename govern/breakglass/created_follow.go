@@ -140,8 +140,8 @@ func (f *search) findLeasesOfBatches(in *space) error {
 	if !f.has(order.Revoke) {
 		return nil
 	}
-	for record := range in.Scan(mount.Leases, "") {
-		held, err := f.isHeldByCreatedBatch(in, record)
+	for record, x := range in.Scan(mount.Leases, "") {
+		held, err := f.isHeldByCreatedBatch(in, record[len(mount.Leases):], token.HolderOf(x))
 		if err == nil && held {
 			err = f.addLease(in, record[len(mount.Leases):], subjectOf(in, record))
 		}

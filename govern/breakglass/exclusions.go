@@ -75,6 +75,12 @@ func (f *search) exclude(reason string, read bool, describe func() *conclavev1.O
 	}
 }
 
+// isFull reports whether further exclusions for a reason are only counted.
+func (f *search) isFull(reason string) bool {
+	x := f.excluded[reason]
+	return x != nil && len(x.others) >= f.listed
+}
+
 // omit is exclude for what is known already.
 func (f *search) omit(reason string, in *space, kind, id, detail string) {
 	f.exclude(reason, false, func() *conclavev1.OrderTarget {

@@ -3,6 +3,7 @@ package breakglass
 import (
 	"path"
 
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/credential/intent"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
@@ -42,29 +43,33 @@ func (f *search) findLeases(in *space) error {
 func (f *search) sortLease(in *space, lease string, holder token.Holder, subject func() (string, error)) error {
 	held, err := f.hasHolder(holder)
 	if err == nil && !held {
-		held, err = f.isHeldByCreatedBatch(in, mount.Leases+lease)
+		held, err = f.isHeldByCreatedBatch(in, lease, holder)
 	}
 	if err != nil {
 		return err
 	}
 	prefix, name := splitRecord(lease)
 	var reason, detail string
-	switch m := f.Mounts.ByPrefix(in.View, prefix); {
+	switch {
 	case held:
 	case !f.scope.Covers(in.View):
 		return nil
 	case f.scope.NamesCallers():
 		reason = whyNoAccess
-	case m != nil:
-		reason, detail = f.mismatch(in, m, name)
-	case f.scope.NamesLabels() || f.scope.Kind != "" || f.scope.NamesIssued() || !f.scope.HasPlace(in.View, prefix, name): // its mount is being removed
+	case !f.scope.HasPlace(in.View, prefix, name):
+		reason = whyNotSelected
+	case f.Mounts.ByPrefix(in.View, prefix) != nil:
+		reason, detail = f.mismatch(in, f.Mounts.ByPrefix(in.View, prefix), name)
+	case f.scope.NamesLabels() || f.scope.Kind != "" || f.scope.NamesIssued(): // its mount is being removed
 		reason = whyNotSelected
 	}
 	if (reason == "" || reason == whyNoLabel) && (!f.has(order.Revoke) || f.scope.Node != "") {
 		reason, detail = whyNoAction, ""
 	}
 	if reason != "" {
-		f.omit(reason, in, kindLease, f.pathOf(in, lease), detail)
+		f.exclude(reason, false, func() *conclavev1.OrderTarget {
+			return &conclavev1.OrderTarget{Kind: kindLease, Namespace: in.path, Id: f.pathOf(in, lease), Detail: detail}
+		})
 		return nil
 	}
 	return f.addLease(in, lease, subject)
@@ -93,8 +98,8 @@ func (f *search) hasHolder(holder token.Holder) (bool, error) {
 	home, open := f.root.In(at.Namespace)
 	// Only the record of a revoked token knew its entity. The lease is already being revoked, so
 	// selecting it by mistake only makes the order wait.
-	isForgotten := open && at.Path != "" && home.Index(at.Path) == nil
-	if isForgotten && f.scope.NamesIdentities() {
+	isForgotten := func() bool { return open && at.Path != "" && home.Index(at.Path) == nil }
+	if f.scope.NamesIdentities() && isForgotten() {
 		return true, nil
 	}
 	if mark == state.HolderSelf && at.Path != "" {

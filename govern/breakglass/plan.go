@@ -152,7 +152,7 @@ func (f *search) listPolicies(out *conclavev1.Plan) error {
 		}
 		_, name := splitRecord(t.Record)
 		at := strings.TrimSuffix(t.Shown.Id, "/"+name)
-		for acl := range reaches[in].allowing(at, in.mounts[at], name, cmp.Or(in.Index(t.Record), new(engine.Index))) {
+		for acl := range reaches[in].allowing(at, in.mounts[at], name) {
 			found[names[acl]] = true
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
-	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -223,7 +222,7 @@ func (f *search) takeLogin(home *space, id, name, entity string) error {
 	if e != nil && !f.taken[e.ID] {
 		f.taken[e.ID] = true
 		f.noteEntity(e)
-		f.add(home, kindEntity, identity.EntitiesPrefix+e.ID, e.ID, e.Subject.Entity.Name)
+		f.addEntity(home, e)
 	}
 	return err
 }

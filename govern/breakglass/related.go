@@ -197,7 +197,7 @@ func (s *relatedSearch) addRelated(item *inventory.Item, relation string, fields
 		return
 	}
 	s.readmit(s.in, item)
-	t, selector := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner), "path="+item.Path
+	t, selector := s.addItem(s.in, item), "path="+item.Path
 	if s.in.path != "" {
 		selector = "namespace=" + s.in.path + " " + selector
 	}

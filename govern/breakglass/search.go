@@ -100,8 +100,9 @@ type search struct {
 	withOtherFields []string
 	// rotatesKeys and rotatesPasswords say what the static credentials among the targets are.
 	rotatesKeys, rotatesPasswords bool
-	// selected says of the tokens and certificates that were looked at whether they are.
+	// selected has the selected tokens and certificates, and false for the parents that are not.
 	selected map[state.Key]bool
+	who      *whoRecords
 	// ids are those by which the records of readers and wrapped answers know the selected callers.
 	ids map[string]bool
 	// creators are their names in the lineages of other credentials.
@@ -183,7 +184,7 @@ func (s *Store) newSearch(root *state.View, q inquiry) (f *search, err error) {
 		gaps: map[string]bool{}, taken: map[string]bool{}, outlets: map[state.Key]bool{}, recipients: map[state.Key]uint32{},
 		labels: map[engine.Labels]bool{}, unstored: q.unstored, matchedTerms: map[string]bool{},
 		reaches: map[*space]*reach.Reach{}, created: map[state.Key]bool{},
-		spared: map[string]string{}, renewing: map[string]bool{}, copies: map[state.Key]bool{},
+		spared: map[string]string{}, renewing: map[string]bool{}, copies: map[state.Key]bool{}, who: newWhoRecords(),
 	}
 	if f.table, err = cutoff.Load(root.Begin(false)); err != nil {
 		return nil, err

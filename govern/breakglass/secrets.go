@@ -1,20 +1,16 @@
 package breakglass
 
 import (
-	"cmp"
-	"iter"
 	"maps"
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/sharing"
 	"github.com/conclave-secrets/conclave/core/mount"
-	"github.com/conclave-secrets/conclave/core/policy"
-	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
@@ -77,19 +73,28 @@ func (f *search) findSecrets(in *space) (err error) {
 
 // reasonFor returns why a secret is no target, or "".
 func (s *secretSearch) reasonFor(at string, m *mount.Mount, name string) (reason, detail string) {
-	path, key := at+"/"+name, s.in.Key(m.Prefix+name)
 	reason, detail = s.mismatch(s.in, m, name)
-	switch {
+	switch key := s.in.Key(m.Prefix + name); {
 	case reason == whyNotSelected:
 	case !s.acts:
 		reason, detail = whyNoAction, ""
-	case !s.scope.NamesCallers() || s.read[key] || s.shared[path] || s.may.allows(at, m, name, cmp.Or(s.in.Index(key.Path), new(engine.Index))):
+	case !s.scope.NamesCallers() || s.read[key] || s.mayRead(at, m, name):
 	case s.doubts[key] != "":
 		reason, detail = whyReaders, s.doubts[key]
 	default:
 		reason, detail = whyNoAccess, ""
 	}
 	return reason, detail
+}
+
+// mayRead takes the shortcut only for secrets that would not be listed, so that a plan with a high
+// limit is a plain search to compare with.
+func (s *secretSearch) mayRead(at string, m *mount.Mount, name string) bool {
+	if s.shared[at+"/"+name] {
+		return true
+	}
+	isRuledOut := s.isFull(whyNoAccess) && s.may.rulesOut(at, m, name)
+	return !isRuledOut && s.may.allows(at, m, name)
 }
 
 // sort opens the record only of a target, or of an exclusion that is listed.
@@ -152,9 +157,17 @@ func (f *search) mismatchLabels(in *space, m *mount.Mount, name string) (reason,
 	return whyNotSelected, ""
 }
 
+func (f *search) addItem(in *space, item *inventory.Item) *target {
+	t := f.add(in, kindOf(item), item.Key, item.Path, item.Owner)
+	if item.Mount != nil && inventory.IsKV(item.Mount) {
+		t.Shown.App = variables.AppOf(in.View, variables.PlaceOf(item))
+	}
+	return t
+}
+
 // addSecret adds a target. Its detail says why it will be left to people.
 func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
-	t := s.add(s.in, kindOf(item), item.Key, item.Path, item.Owner)
+	t := s.addItem(s.in, item)
 	if (s.has(order.Rotate) || s.scope.Node != "") && hasOtherFields(s.in.View, s.now, item) {
 		s.withOtherFields = append(s.withOtherFields, path.Join(s.in.path, item.Path))
 	}
@@ -178,98 +191,4 @@ func (s *secretSearch) addSecret(item *inventory.Item) (err error) {
 		}
 	}
 	return err
-}
-
-// findRest accounts for the mounts that the inventory does not cover, and for its entries outside
-// of mounts, such as client certificates.
-func (f *search) findRest(in *space) error {
-	if !f.scope.Covers(in.View) {
-		return nil
-	}
-	for _, sentence := range f.Inventory.NotCovered(in.View) {
-		f.omit(whyNotCovered, in, kindMount, "", sentence)
-	}
-	for item, err := range f.Inventory.List(in.View, f.now, inventory.Query{Path: "sys"}) {
-		switch {
-		case err != nil:
-			f.omit(whyUnreadable, in, item.Kind, item.Path, fault.From(err).Msg)
-		case f.copies[in.Key(item.Key)]:
-		case item.Kind == kindCopy && f.has(order.Lock, order.Seal):
-			f.omit(whyCopy, in, kindCopy, item.Holder, "a copy of "+item.ParentPath())
-		case f.created[in.Key(item.Key)]:
-		case !f.selected[in.Key(item.Key)]:
-			f.omit(whyNotSelected, in, item.Kind, item.Path, "")
-		case !f.has(order.Revoke, order.Disable, order.Quarantine):
-			f.omit(whyNoAction, in, item.Kind, item.Path, "")
-		}
-	}
-	return nil
-}
-
-// right is an ACL with the way from the namespace that it speaks of to the one that is searched.
-type right struct {
-	acl  *policy.ACL
-	from string
-}
-
-// readable tells which of many ACLs allow reading a secret. It asks only those that allow anything
-// in its folder.
-type readable struct {
-	view    *state.View
-	now     time.Time
-	folders map[string][]right
-}
-
-func newReadable(acls map[*policy.ACL]*space, in *space, now time.Time) *readable {
-	var all []right
-	for acl, home := range acls {
-		if in.Inside(home.Namespace()) {
-			all = append(all, right{acl, strings.TrimPrefix(in.path[len(home.path):]+"/", "/")})
-		}
-	}
-	return &readable{in.View, now, map[string][]right{".": all}}
-}
-
-func (r *readable) in(folder string) []right {
-	found, known := r.folders[folder]
-	if !known {
-		for _, x := range r.in(path.Dir(folder)) {
-			if x.acl.Reaches(x.from+folder, r.now) {
-				found = append(found, x)
-			}
-		}
-		r.folders[folder] = found
-	}
-	return found
-}
-
-// allowing yields the ACLs that allow reading a secret of the mount at a path.
-func (r *readable) allowing(at string, m *mount.Mount, name string, index *engine.Index) iter.Seq[*policy.ACL] {
-	return func(yield func(*policy.ACL) bool) {
-		for _, inside := range revealingPaths(r.view, m, name) {
-			whole := at + "/" + inside
-			for _, x := range r.in(path.Dir(whole)) {
-				if x.acl.Capabilities(x.from+whole, r.now, index.Environment)&policy.Read != 0 && !yield(x.acl) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// revealingPaths returns where a credential can be read. Some have no such path, such as the
-// password of a connection.
-func revealingPaths(v *state.View, m *mount.Mount, name string) (paths []string) {
-	g, _ := m.Engine.Grants(v.Begin(false).Below(m.Prefix), name) // the plan reports records that cannot be read
-	for _, p := range g.Read {
-		paths = append(paths, strings.ReplaceAll(p.Path, engine.AnySegment, "latest"))
-	}
-	return paths
-}
-
-func (r *readable) allows(at string, m *mount.Mount, name string, index *engine.Index) bool {
-	for range r.allowing(at, m, name, index) {
-		return true
-	}
-	return false
 }

@@ -139,8 +139,7 @@ func (s *Store) workOn(e *entry, path string) error {
 		return err
 	}
 	changed := false
-	e.revoking, e.marking = map[state.Key]*engine.Call{}, e.hasUnmarkedSecrets()
-	e.suspending, e.rotators = e.hasOpenOutlets(), map[string]func(*inventory.Item) rotation.Rotator{}
+	e.beginPage()
 	for _, t := range p.Targets {
 		if !isOpen(t) || e.tx.Touched() > maxTouched {
 			continue
@@ -158,6 +157,12 @@ func (s *Store) workOn(e *entry, path string) error {
 		return nil
 	}
 	return cmp.Or(s.noteRevoked(e), p.save(e.tx))
+}
+
+// beginPage prepares the entry for hits in one transaction.
+func (e *entry) beginPage() {
+	e.revoking, e.marking = map[state.Key]*engine.Call{}, e.hasUnmarkedSecrets()
+	e.suspending, e.rotators = e.hasOpenOutlets(), map[string]func(*inventory.Item) rotation.Rotator{}
 }
 
 func (e *entry) setStatus(t *target, status, detail string) {
@@ -237,17 +242,24 @@ func (s *Store) resume(ctx context.Context, call *engine.Call, _ *conclavev1.Not
 	}
 	e.tx.After(func(context.Context) error { s.Intents.Retry(); return nil })
 	if order.Count(e.Order.Counts, order.Failed, order.Manual) > 0 {
-		e.Order.State, e.Step, e.AcceptedBy = order.Running, stepResume, ""
-		e.Order.Confirmation = nil
+		e.beginResume(false)
 		e.event("resumed", "by %s", access.CallerOf(ctx).Name)
 	}
 	return e.Order, s.hand(e)
+}
+
+func (e *entry) beginResume(onlyReplaced bool) {
+	e.Order.State, e.Step, e.AcceptedBy = order.Running, stepResume, ""
+	e.Order.Confirmation, e.OnlyReplaced = nil, onlyReplaced
 }
 
 func (s *Store) replan(ctx context.Context, seen *entry) (bool, error) {
 	all, err := s.revise(ctx, seen.said.Id, nil, func(root *state.View, t *target) bool {
 		// Nothing can verify a manual lease later, because it has ended.
 		again := t.Shown.Status == order.Failed || t.Shown.Status == order.Manual && !strings.HasPrefix(t.Record, state.LeasesPrefix)
+		if seen.OnlyReplaced { // a copy only follows its secret
+			again = again && t.Shown.Kind == kindCopy || s.isReplaced(seen, root, t)
+		}
 		if again = again || s.hasRelapsed(seen, root, t); again {
 			t.Shown.Status = order.Planned
 		}
@@ -264,7 +276,10 @@ func (s *Store) replan(ctx context.Context, seen *entry) (bool, error) {
 		return false, err
 	}
 	return s.change(ctx, seen, stepResume, func(e *entry) error {
-		e.Order.Counts, e.Step = countsOf(all), stepWork
+		e.Order.Counts = countsOf(all)
+		if e.OnlyReplaced == seen.OnlyReplaced { // or a request has asked for more meanwhile
+			e.Step, e.OnlyReplaced = stepWork, false
+		}
 		const incomplete = "A search for new copies of the leaked values was incomplete."
 		if !complete && !slices.Contains(e.Order.Warnings, incomplete) {
 			e.Order.Warnings = append(e.Order.Warnings, incomplete)

@@ -9,6 +9,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
+	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/idtoken"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
@@ -89,6 +90,11 @@ func (g *Graph) tokenRolesOf(own map[*Principal]bool) (all []*conclavev1.AccessG
 
 // pageOf returns the grants of some principals for up to limit secrets.
 func (g *Graph) pageOf(own map[*Principal]bool, after string, limit uint32) (page []*conclavev1.AccessGrant, next *string, err error) {
+	root, _ := g.Spaces[0].In("")
+	orders, err := cutoff.Load(root.Begin(false))
+	if err != nil {
+		return nil, nil, err
+	}
 	classes, secrets := map[string][]*conclavev1.AccessGrant{}, uint32(0)
 	for s, err := range g.secretsAfter(after) {
 		if err != nil {
@@ -99,9 +105,10 @@ func (g *Graph) pageOf(own map[*Principal]bool, after string, limit uint32) (pag
 			return nil, nil, err
 		}
 		key := string(s.appendClass(nil, ways))
+		ownHits := func() []hit { return slices.DeleteFunc(g.hits(s, ways), func(h hit) bool { return !own[h.who] }) }
 		rows, known := classes[key]
 		if !known {
-			rows = describe(slices.DeleteFunc(g.hits(s, ways), func(h hit) bool { return !own[h.who] }))
+			rows = describe(ownHits())
 			classes[key] = rows
 		}
 		if len(rows) == 0 {
@@ -109,6 +116,13 @@ func (g *Graph) pageOf(own map[*Principal]bool, after string, limit uint32) (pag
 		}
 		if secrets++; limit > 0 && secrets > limit {
 			return page, new(page[len(page)-1].Path), nil
+		}
+		if orders.Denies() { // an order can select one secret of a class
+			hits := ownHits()
+			for i := range hits {
+				hits[i].condition = joined(hits[i].condition, g.obstacle(s, ways, &hits[i]))
+			}
+			rows = describe(hits)
 		}
 		for _, row := range rows {
 			row = proto.CloneOf(row)

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -62,7 +63,7 @@ func (g *Graph) obstacle(s *Secret, ways []way, h *hit) string {
 	w := ways[slices.IndexFunc(ways, func(w way) bool { return w.access&h.access != 0 })]
 	call := cutoff.Call{View: s.in.View, Now: g.Now, Caller: h.who.Caller, Verb: access.VerbOf(w.capability), Target: g.request(s, w).Target}
 	if _, denied := g.store.Guard.Decide(call); denied != nil {
-		return "blocked by a break-glass order"
+		return order.Blocked
 	}
 	return ""
 }

@@ -84,11 +84,17 @@ func Count(counts []*conclavev1.OrderCount, statuses ...string) (n int) {
 	return n
 }
 
+// Incomplete is the DisplayState of an order that has left targets to people.
+const Incomplete = "incomplete"
+
+// Blocked is the condition of access that the policies give, and an order denies.
+const Blocked = "blocked by a break-glass order"
+
 // DisplayState is the state that people read. The API's Done only means that the cluster has no
 // work left.
 func DisplayState(o *conclavev1.Order) string {
 	if o.State == Done && !o.Statement.GetDrill() && Count(o.Counts, Failed, Manual) > 0 {
-		return "incomplete"
+		return Incomplete
 	}
 	return o.State
 }

@@ -31,7 +31,7 @@ const (
 type Subject struct {
 	// Is takes the name of an identity in a lineage; see access.Caller.Self.
 	Is func(identity string) bool
-	// Suspects can be nil.
+	// Suspects can be nil. It must not keep its argument.
 	Suspects func(*Credential) bool
 }
 
@@ -47,20 +47,22 @@ type Reach struct {
 
 // Of examines the credentials of some kinds, or of all.
 func Of(v *state.View, now time.Time, tokens *token.Store, subject Subject, kinds ...Kind) *Reach {
-	r, tx := &Reach{subject: subject, created: map[string]bool{}}, v.Begin(false)
+	r := &Reach{subject: subject, created: map[string]bool{}}
 	for _, s := range suppliers {
 		if len(kinds) > 0 && !slices.Contains(kinds, s.kind) {
 			continue
 		}
-		for record, x := range v.Scan(s.prefix, "") {
-			if x.Gone || !access.Lives(x, now) {
+		describe, c := s.begin(v), new(Credential)
+		for record := range v.Sweep(s.prefix) {
+			if !access.Lives(record.Index, now) {
 				continue
 			}
-			c := &Credential{Kind: s.kind, ID: record[len(s.prefix):], Record: record}
-			if err := s.describe(tx, c, x); err != nil {
-				r.Damaged = append(r.Damaged, c)
+			*c = Credential{Kind: s.kind, ID: record.Path[len(s.prefix):], Record: record.Path}
+			if err := describe(c, record); err != nil {
+				r.Damaged = append(r.Damaged, new(*c))
 			} else if c.Relation = subject.relationTo(c); c.Relation != Unrelated && !hasEnded(v, now, tokens, c) {
-				r.Credentials, r.created[c.ID] = append(r.Credentials, c), c.Relation == Created
+				c.Revocation = c.revocation()
+				r.Credentials, r.created[c.ID] = append(r.Credentials, new(*c)), c.Relation == Created
 			}
 		}
 	}

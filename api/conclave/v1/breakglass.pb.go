@@ -472,6 +472,8 @@ type OrderTarget struct {
 	Late bool `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
 	// For a residual target, when the previous value stops working. Absent if that is unknown.
 	ResidualUntil *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=residual_until,json=residualUntil,proto3" json:"residual_until,omitempty"`
+	// For a secret that has the variables of a service, its environment as TEAM/SERVICE/ENVIRONMENT.
+	App           string `protobuf:"bytes,9,opt,name=app,proto3" json:"app,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -560,6 +562,13 @@ func (x *OrderTarget) GetResidualUntil() *timestamppb.Timestamp {
 		return x.ResidualUntil
 	}
 	return nil
+}
+
+func (x *OrderTarget) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
 }
 
 // OrderExclusion is a group of things that an order leaves out for the same reason.
@@ -2206,7 +2215,7 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\vcertificate\x18\x03 \x01(\fB\x04\xa8\xb2\x19\x01R\vcertificate\x12\x1e\n" +
 	"\aaddress\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\aaddress\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12!\n" +
-	"\tentity_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\"\x8e\x02\n" +
+	"\tentity_id\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\bentityId\"\xa6\x02\n" +
 	"\vOrderTarget\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\"\n" +
 	"\tnamespace\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\tnamespace\x12\x14\n" +
@@ -2215,7 +2224,8 @@ const file_conclave_v1_breakglass_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\tB\x04\xa8\xb2\x19\x01R\x06status\x12\x1c\n" +
 	"\x06detail\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x12\n" +
 	"\x04late\x18\a \x01(\bR\x04late\x12A\n" +
-	"\x0eresidual_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\"\x92\x01\n" +
+	"\x0eresidual_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rresidualUntil\x12\x16\n" +
+	"\x03app\x18\t \x01(\tB\x04\xa8\xb2\x19\x01R\x03app\"\x92\x01\n" +
 	"\x0eOrderExclusion\x12\x1c\n" +
 	"\x06reason\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x12\x1c\n" +
 	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x14\n" +

@@ -515,7 +515,9 @@ type OrderRecord struct {
 	Traces   bool     `protobuf:"varint,14,opt,name=traces,proto3" json:"traces,omitempty"`
 	Compared []string `protobuf:"bytes,15,rep,name=compared,proto3" json:"compared,omitempty"`
 	// A credential that a selected caller created has stopped working since the last search. It may have created others.
-	CreatedEnded  bool `protobuf:"varint,16,opt,name=created_ended,json=createdEnded,proto3" json:"created_ended,omitempty"`
+	CreatedEnded bool `protobuf:"varint,16,opt,name=created_ended,json=createdEnded,proto3" json:"created_ended,omitempty"`
+	// The job began the step resume, for the secrets that were replaced manually. It retries nothing else.
+	OnlyReplaced  bool `protobuf:"varint,17,opt,name=only_replaced,json=onlyReplaced,proto3" json:"only_replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +660,13 @@ func (x *OrderRecord) GetCompared() []string {
 func (x *OrderRecord) GetCreatedEnded() bool {
 	if x != nil {
 		return x.CreatedEnded
+	}
+	return false
+}
+
+func (x *OrderRecord) GetOnlyReplaced() bool {
+	if x != nil {
+		return x.OnlyReplaced
 	}
 	return false
 }
@@ -928,7 +937,7 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"configured\x12\x16\n" +
 	"\x06forced\x18\x04 \x01(\x03R\x06forced\x12\x1d\n" +
 	"\n" +
-	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xd5\x03\n" +
+	"least_term\x18\x05 \x01(\rR\tleastTerm\"\xfa\x03\n" +
 	"\vOrderRecord\x12(\n" +
 	"\x05order\x18\x01 \x01(\v2\x12.conclave.v1.OrderR\x05order\x12$\n" +
 	"\x05scope\x18\x02 \x01(\v2\x0e.peer.v1.ScopeR\x05scope\x12\x12\n" +
@@ -947,7 +956,8 @@ const file_peer_v1_breakglass_proto_rawDesc = "" +
 	"acceptedBy\x12\x16\n" +
 	"\x06traces\x18\x0e \x01(\bR\x06traces\x12\x1a\n" +
 	"\bcompared\x18\x0f \x03(\tR\bcompared\x12#\n" +
-	"\rcreated_ended\x18\x10 \x01(\bR\fcreatedEnded\"\xc7\x04\n" +
+	"\rcreated_ended\x18\x10 \x01(\bR\fcreatedEnded\x12#\n" +
+	"\ronly_replaced\x18\x11 \x01(\bR\fonlyReplaced\"\xc7\x04\n" +
 	"\n" +
 	"TargetPage\x124\n" +
 	"\atargets\x18\x01 \x03(\v2\x1a.peer.v1.TargetPage.TargetR\atargets\x1a\x82\x04\n" +

@@ -56,6 +56,11 @@ func (t *Table) Of(id string) *peerv1.Cutoff {
 	return nil
 }
 
+// Denies reports whether any order denies requests with valid credentials.
+func (t *Table) Denies() bool {
+	return slices.ContainsFunc(t.Cutoffs, func(c *peerv1.Cutoff) bool { return len(c.Actions) > 0 })
+}
+
 // IsApprover reports whether a certificate, by its access.FirstSerial, is that of an approver.
 func (t *Table) IsApprover(serial string) bool {
 	return slices.ContainsFunc(t.Settings.GetApprovers(), func(a *conclavev1.BreakGlassSettings_Approver) bool { return a.Serial == serial })
