@@ -160,15 +160,21 @@ disable_mlock = true
 	if err != nil {
 		v.t.Fatal(err)
 	}
+	v.PIDs = append(v.PIDs, 0)
+	v.Start()
+	return "https://" + host + ":8200"
+}
+
+// Start starts the last node, which is sealed. Call it only after Kill.
+func (v *Vault) Start() {
 	x := exec.Command(v.program, "server", "-config", v.ConfigFile)
 	x.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := x.Start(); err != nil {
 		v.t.Fatal(err)
 	}
-	v.PIDs = append(v.PIDs, x.Process.Pid)
+	v.PIDs[len(v.PIDs)-1] = x.Process.Pid
 	v.Kill = sync.OnceFunc(func() { _ = x.Process.Kill(); _ = x.Wait() })
 	v.t.Cleanup(v.Kill)
-	return "https://" + host + ":8200"
 }
 
 func (v *Vault) await(method, path string, input, output any) {
@@ -216,11 +222,16 @@ func (v *Vault) Call(method, path string, input, output any) error {
 	return json.NewDecoder(answer.Body).Decode(output)
 }
 
+// Environment is that of Vault's commands as root.
+func (v *Vault) Environment() []string {
+	return append(os.Environ(), "HOME="+v.Dir, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token, "VAULT_CACERT="+filepath.Join(v.Dir, "ca.pem"))
+}
+
 // Run runs a command of Vault as root.
 func (v *Vault) Run(args ...string) {
 	v.t.Helper()
 	x := exec.CommandContext(v.t.Context(), v.program, args...)
-	x.Env = append(os.Environ(), "HOME="+v.Dir, "VAULT_ADDR="+v.Address, "VAULT_TOKEN="+v.Token, "VAULT_CACERT="+filepath.Join(v.Dir, "ca.pem"))
+	x.Env = v.Environment()
 	if out, err := x.CombinedOutput(); err != nil {
 		v.t.Fatalf("vault %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
 
-// scheduled returns for how long and how often the threads of all nodes have had a processor. The
-// times in /proc/PID/stat are too coarse for processes that run for microseconds.
-func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64) {
-	for _, n := range c.Nodes {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.PID()))
+// schedulerTime returns for how long and how often the threads of processes have had a processor.
+// The times in /proc/PID/stat are too coarse for processes that run for microseconds.
+func schedulerTime(pids []int) (cpu time.Duration, runs int64) {
+	for _, pid := range pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 		for _, path := range threads {
 			var ran, waited, count int64
 			if b, err := os.ReadFile(path); err == nil { // unless the thread has ended
@@ -27,6 +27,12 @@ func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64)
 			cpu, runs = cpu+time.Duration(ran), runs+count
 		}
 	}
+	return cpu, runs
+}
+
+// scheduled is the scheduler time of all nodes.
+func scheduled(t *testing.T, c *harness.Cluster) (cpu time.Duration, runs int64) {
+	cpu, runs = schedulerTime(pidsOf(c))
 	if cpu == 0 {
 		t.Skip("needs a kernel that has /proc/PID/schedstat")
 	}

@@ -10,8 +10,6 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -85,32 +83,16 @@ func (c *company) awaitIndex() {
 	}
 }
 
-// cpu returns the CPU time that the nodes use during a call. It reads the scheduler's clock,
-// because a request takes less than a tick.
+// cpu returns the CPU time that the nodes use during a call.
 func (c *company) cpu(do func()) time.Duration {
-	used := func() (sum time.Duration) {
-		for _, pid := range c.pids {
-			threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-			for _, file := range threads {
-				var d time.Duration
-				if text, err := os.ReadFile(file); err == nil { // unless the thread has ended
-					_, _ = fmt.Sscan(string(text), &d)
-				}
-				sum += d
-			}
-		}
-		return sum
-	}
-	before := used()
+	before, _ := scheduled(c.t, c.cluster)
 	do()
-	if before == 0 {
-		c.t.Skip("needs a kernel with scheduler statistics")
-	}
-	return used() - before
+	after, _ := scheduled(c.t, c.cluster)
+	return after - before
 }
 
 // signIn opens a console session, and returns a function that loads a page in it.
-func (s *system) signIn() (visit func(page string)) {
+func (s *system) signIn() (visit func(page string) string) {
 	browser := *s.web
 	browser.Jar, _ = cookiejar.New(nil)
 	read := func(r *http.Response, err error) string {
@@ -131,7 +113,7 @@ func (s *system) signIn() (visit func(page string)) {
 	if !strings.Contains(read(browser.PostForm(address, form)), "What needs attention") {
 		s.t.Fatal("the sign-in does not lead to the overview")
 	}
-	return func(page string) { read(browser.Get(s.urls[0] + "/ui/" + page)) }
+	return func(page string) string { return read(browser.Get(s.urls[0] + "/ui/" + page)) }
 }
 
 func TestCostOfOverviews(t *testing.T) {

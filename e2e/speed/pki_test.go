@@ -3,16 +3,8 @@
 package speed
 
 import (
-	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"math/big"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,66 +17,14 @@ import (
 )
 
 // issuingTLS mounts the PKI engine with P-256 keys, and returns a system whose token can use it.
-func issuingTLS(s system, root string) (_ *system, stored, unstored request) {
+func issuingTLS(s system, root string) (_ *system, issue request) {
 	s.token = root
 	s.must("POST", "sys/mounts/pki", `{"type": "pki"}`)
 	s.must("POST", "pki/root/generate/internal", `{"common_name": "Root", "key_type": "ec"}`)
-	const role = `{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "ttl": "2h", "no_store": %t}`
-	s.must("POST", "pki/roles/stored", role, false)
-	s.must("POST", "pki/roles/unstored", role, true)
+	s.must("POST", "pki/roles/stored", `{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "ttl": "2h"}`)
 	s.must("PUT", "sys/policies/acl/pki", `{"policy": %q}`, `path "pki/*" { capabilities = ["read", "update"] }`)
 	s.token = s.must("POST", "auth/token/create", `{"policies": ["app", "pki"], "ttl": "2h"}`).Auth.ClientToken
-	body := []byte(`{"common_name":"a.example.com"}`)
-	return &s, request{"POST", "pki/issue/stored", body}, request{"POST", "pki/issue/unstored", body}
-}
-
-// bareCertificate generates a key and a certificate in the test's own process.
-func bareCertificate(t *testing.T) load.Way {
-	issuer, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return load.Way{PIDs: []int{os.Getpid()}, Workers: 1, Call: func(context.Context, int) error {
-		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		if err == nil {
-			leaf := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"a.example.com"}}
-			_, err = x509.CreateCertificate(rand.Reader, leaf, leaf, key.Public(), issuer)
-		}
-		return err
-	}}
-}
-
-func TestCostOfACertificate(t *testing.T) {
-	testsize.Bench(t)
-	v := harness.StartVault(t, 3)
-	vault := &system{t: t, pids: v.PIDs, web: harness.HTTPS(t, v.CA), urls: []string{v.Address}, token: v.Token}
-	vault.must("PUT", "sys/audit/file", `{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))
-	vault, _, vaults := issuingTLS(*vault, v.Token)
-	c := startCluster(t, harness.Options{})
-	ours, stored, unstored := issuingTLS(*conclave(t, c, c.Leader()), c.RootToken)
-
-	index := func() uint64 {
-		status, err := c.Client(c.Leader()).Sys().Status(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return status.GetRevision().GetIndex()
-	}
-	const probes = 1000
-	before := index()
-	for range probes {
-		ours.must(unstored.method, unstored.path, "%s", unstored.body)
-	}
-	entries := index() - before
-
-	m := inTurns(t, 5, 1500*time.Millisecond, bareCertificate(t), ours.way(ours.read, mostClients), ours.way(unstored, mostClients),
-		ours.way(ours.write, mostClients), ours.way(stored, mostClients), vault.way(vaults, mostClients))
-	bare, read, withoutStore, write, withStore, theirs := m[0].CPU, m[1].CPU, m[2].CPU, m[3].CPU, m[4].CPU, m[5].CPU
-	profile(t, c, "pki-unstored", ours.way(unstored, mostClients))
-	harness.Figure(t, "a new P-256 key and certificate over HTTP, 64 clients at the leaders of two clusters of three nodes with audit logs; medians of 5 turns of 1.5 s",
-		fmt.Sprintf("no_store <= read + 1.5 x bare = %.0f us and <= Vault / 5 = %.0f us, no Raft entry; stored <= write + 1.5 x bare = %.0f us", read+1.5*bare, theirs/5, write+1.5*bare),
-		"server CPU of a certificate: no_store %.0f us, stored %.0f us, Vault's no_store %.0f us; KV read %.0f us, KV write %.0f us, bare %.0f us; %d Raft entries during %d no_store requests",
-		withoutStore, withStore, theirs, read, write, bare, entries, probes)
+	return &s, request{"POST", "pki/issue/stored", []byte(`{"common_name":"a.example.com"}`)}
 }
 
 // pkiData has the response fields of issue and tidy-status that the measurement uses.
@@ -126,7 +66,7 @@ func TestManyRevocations(t *testing.T) {
 	testsize.Bench(t)
 	const many, sample = 100_000, 300
 	c := startCluster(t, harness.Options{})
-	s, stored, _ := issuingTLS(*conclave(t, c, c.Leader()), c.RootToken)
+	s, stored := issuingTLS(*conclave(t, c, c.Leader()), c.RootToken)
 	serials := make([]string, many+2*sample)
 	issuing := inParallel(t, len(serials), func(i int) error {
 		d, err := s.pki(stored, i)
