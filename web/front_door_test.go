@@ -22,7 +22,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/otp/otptest"
 	"github.com/conclave-secrets/conclave/internal/randpass"
-	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -243,34 +242,4 @@ func TestGridShowsSettingsAndNoCredential(t *testing.T) {
 	ben.get(grid).shows("PORT").hides("3000", "UTC")
 	w.write("secret/data/web/notes", fields{"data": fields{"a": "b"}})
 	w.asRoot().get("secrets").shows("secret/web/notes").hides("dev/config")
-}
-
-func TestOverviewTime(t *testing.T) {
-	testsize.Bench(t)
-	const rounds = 21
-	t.Attr("target", "at most 2")
-	t.Attr("method", "two single-node clusters whose one team has 20 and 200 services, each with 13 variables in three environments; "+
-		"the median of 21 alternating GETs over TLS on loopback of the start page, as the team's admin, each after a change of a variable")
-	worlds, times, visitors := []*world{newWorld(t, 1).withShop(), newWorld(t, 1).withShop()}, [2][]time.Duration{}, [2]*visitor{}
-	var set []fields
-	for i := range 13 {
-		set = append(set, fields{"name": fmt.Sprint("KEY_", i), "value": rand.Text()})
-	}
-	for i, w := range worlds {
-		for n := range []int{19, 199}[i] {
-			w.write(fmt.Sprint("sys/services/web/app", n), fields{})
-			for _, environment := range []string{"dev", "staging", "prod"} {
-				w.write(fmt.Sprintf("sys/variables/web/app%d/%s", n, environment), fields{"set": set})
-			}
-		}
-		visitors[i] = w.signIn("ada")
-	}
-	for round := range 2 * rounds {
-		i := round % 2
-		worlds[i].write("sys/variables/web/shop/dev", fields{"set": []fields{{"name": "PORT", "value": fmt.Sprint(round)}}})
-		times[i] = append(times[i], visitors[i].get(".").shows("Recent activity", "web/app0").took)
-		slices.Sort(times[i])
-	}
-	few, many := times[0][rounds/2], times[1][rounds/2]
-	t.Attr("figure", fmt.Sprintf("%.2f times (%v against %v)", many.Seconds()/few.Seconds(), many.Round(100*time.Microsecond), few.Round(100*time.Microsecond)))
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -189,7 +190,7 @@ func awaitSecrets(s *site) (string, error) {
 // trustJWT sets the value "jwt" to a token with the groups of the value "groups".
 func trustJWT(s *site) (string, error) {
 	issuer := testidp.New(s.t)
-	s.values["jwt"] = issuer.Sign(map[string]any{"sub": "ada", "aud": "speed", "groups": strings.Split(s.values["groups"], ",")})
+	s.values["jwt"] = issuer.Sign(map[string]any{"sub": "ada", "aud": "speed", "iat": time.Now().Unix(), "groups": strings.Split(s.values["groups"], ",")})
 	return write("auth/jwt/config", fmt.Sprintf(`{"jwt_validation_pubkeys": [%q], "jwt_supported_algs": ["ES256"]}`, issuer.PublicKey()))(s)
 }
 

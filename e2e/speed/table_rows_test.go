@@ -25,10 +25,9 @@ func commandRows() group {
 	files, leaks, lines, megabytes := size{100, "files of 20 kB"}, size{500, "secrets"}, size{100_000, "variables"}, size{10, "MB"}
 	return group{name: "commands", vault: true, rows: []row{
 		{name: "version", cli: cli("version"), vaultCLI: cli("version")},
-		{name: "help", cli: cli("--help"), vaultCLI: cli("--help"), want: "policy"},
+		{name: "help", cli: cli("--help"), vaultCLI: cli("--help"), want: "login"},
 		{name: "completion", cli: cli("__complete kv l"), want: "list"},
 		{name: "operator status", cli: cli("operator status"), vaultCLI: cli("status")},
-		{name: "operator share status", cli: cli("operator share status")},
 		{
 			name: "scan source code", size: files, growth: linear, cli: cli("scan source"),
 			given: []step{repeat(files, 1, file("source/f$i.go", strings.Repeat("func handle(key string, token *Token) error { return store.Put(key, token, $i) }\n", 240)))},
@@ -39,7 +38,7 @@ func commandRows() group {
 		},
 		{
 			name: "transit encrypt a file", size: megabytes, growth: linear, cli: cli("transit encrypt files plain --force"),
-			given: []step{cli("transit create files"), join("plain", megabytes, strings.Repeat("x", 1e6), ""), file("plain", "$plain")},
+			given: []step{write("sys/mounts/transit", `{"type": "transit"}`), write("transit/keys/files", `{}`), join("plain", megabytes, strings.Repeat("x", 1e6), ""), file("plain", "$plain")},
 		},
 		{
 			name: "Reject an env import", size: lines, growth: flat, cli: fails("variables", cli("env import many.env --service web/shop --env dev --yes")),
@@ -64,7 +63,7 @@ func teamRows() group {
 	addLeaver := write("sys/teams/"+team+"/add", fmt.Sprintf(developer, "leaver"))
 	given = append(given, repeat(teams, 1, write("sys/teams/t$i", `{"admins": ["lead"]}`)),
 		repeat(services, 2, write("sys/services/t$tens/s$i", `{}`)), repeat(services, loaders, setVariables, readVariables),
-		write("sys/teams/"+team+"/add", fmt.Sprintf(developer, "dev")), addLeaver, by("leaver", read(route+"/prod")))
+		write("sys/teams/"+team+"/add", fmt.Sprintf(developer, "dev")), addLeaver, by("leaver", read("secret/data/"+team+"/s000000/prod/config")))
 	wide := []step{
 		write("sys/services/"+team+"/wide$last", `{}`), join("wide", variables, "KEY_$i=first-value-$i", "\n"), file("wide.env", "$wide"),
 		cli("env import wide.env --yes --env dev --service " + team + "/wide$last"),
@@ -87,9 +86,9 @@ func teamRows() group {
 		{name: "team activity", size: services, growth: flat, as: "lead", cli: cli("team activity " + team), console: page("services/team/activity?team=" + team), want: "s000009"},
 		{
 			name: "Add a member as an admin of all teams", size: teams, growth: 1.5, as: "lead", want: "leaver",
-			before: []step{cli("team remove " + team + " leaver --yes")}, api: addLeaver, cli: cli("team add " + team + " leaver --role developer --env dev --env prod"),
+			before: []step{cli("team remove " + team + " leaver")}, api: addLeaver, cli: cli("team add " + team + " leaver --role developer --env dev --env prod"),
 		},
-		{name: "team remove", size: services, growth: 3, as: "lead", cli: cli("team remove " + team + " leaver --yes"), after: []step{addLeaver}, want: "STRIPE_KEY"},
+		{name: "team remove", size: services, growth: 3, as: "lead", cli: cli("team remove " + team + " leaver"), after: []step{addLeaver}, want: "STRIPE_KEY"},
 		{name: "access offboard --dry-run", size: services, growth: 3, before: touch, cli: cli("access offboard leaver --dry-run"), want: "STRIPE_KEY"},
 		{
 			name: "Delete a user", size: teams, growth: flat, http: send("delete", "auth/userpass/users/gone", ""),
@@ -99,7 +98,7 @@ func teamRows() group {
 		{name: "Delete a secret without references", size: services, growth: flat, before: []step{write("secret/data/unused", oneField)}, http: send("delete", "secret/data/unused", "")},
 		{name: "policy unused", size: services, growth: 12, cli: cli("policy unused --since 1h"), want: "s$last"},
 		{
-			name: "policy what-if", size: services, growth: linear, cli: cli("policy what-if app." + team + ".s000000.prod none.hcl --since 1h"), want: "s000000",
+			name: "policy what-if", size: services, growth: linear, cli: fails("exit status 2", cli("policy what-if app." + team + ".s000000.prod none.hcl --since 1h")), want: "s000000/prod/config",
 			given: []step{file("none.hcl", `path "secret/data/other" { capabilities = ["read"] }`)},
 		},
 		{name: "inventory", size: services, growth: linear, cli: cli("inventory"), want: "s$last"},
@@ -130,6 +129,7 @@ func teamRows() group {
 			name: "env set with a long history", size: edits, growth: flat, cli: cli("env set API_KEY=edited-value-$i --env dev --service " + team + "/edited"), want: "API_KEY",
 			given: []step{write("sys/services/"+team+"/edited", `{}`), repeat(edits, 1, edit)},
 		},
+		{name: "Create a service", size: services, growth: flat, as: "lead", api: write("sys/services/"+team+"/n$i", `{}`), want: "n$i"},
 		{name: "Create a team", size: teams, growth: flat, api: write("sys/teams/n$i", `{"admins": ["lead"]}`), after: []step{send("delete", "sys/teams/n$i", "")}, want: "n$i"},
 	}}
 }

@@ -33,8 +33,8 @@ type site struct {
 	// Either cluster or vault is set.
 	cluster *harness.Cluster
 	vault   *harness.Vault
-	// api sends the requests, and is http or grpc.
-	api, http, grpc harness.Caller
+	// api sends the requests, over HTTP unless as has selected gRPC.
+	api, grpc harness.Caller
 	// proxy, if set, serves the reads over gRPC.
 	proxy grpc.ClientConnInterface
 	// Commands run in dir, with the context in home.
@@ -62,9 +62,8 @@ const callTime = time.Minute
 func conclaveSite(t *testing.T, percent int) *site {
 	c := harness.Start(t, harness.Options{Nodes: 1, Configure: func(n *harness.Node) { n.Configure("ui = true") }})
 	scheduled(t, c) // skips the test without scheduler statistics
-	api := c.HTTP(c.Nodes[0])
 	return &site{
-		t: t, percent: percent, cluster: c, api: api, http: api, grpc: c.GRPC().As(c.RootToken),
+		t: t, percent: percent, cluster: c, api: c.HTTP(c.Nodes[0]), grpc: c.GRPC(),
 		program: harness.Binary(t, harness.Build{}), dir: t.TempDir(), home: c.Home(), env: c.Environment(), values: map[string]string{},
 	}
 }
@@ -72,7 +71,7 @@ func conclaveSite(t *testing.T, percent int) *site {
 func vaultSite(t *testing.T, percent int) *site {
 	v := harness.StartSourceVault(t, "")
 	api := harness.Caller{URL: v.Address, Token: v.Token, HTTP: harness.HTTPS(t, v.CA)}
-	s := &site{t: t, percent: percent, vault: v, api: api, http: api, program: harness.VaultProgram(t), dir: v.Dir, home: v.Dir, env: v.Environment(), values: map[string]string{}}
+	s := &site{t: t, percent: percent, vault: v, api: api, program: harness.VaultProgram(t), dir: v.Dir, home: v.Dir, env: v.Environment(), values: map[string]string{}}
 	prepare(t, []*site{s}, []step{
 		write("sys/audit/file", fmt.Sprintf(`{"type": "file", "options": {"file_path": %q}}`, filepath.Join(v.Dir, "audit.log"))),
 		write("sys/mounts/secret", `{"type": "kv", "options": {"version": "2"}}`),
@@ -102,19 +101,17 @@ func (s *site) forRow(t *testing.T, of size) *site {
 	return s
 }
 
-// as returns the site for the holder of the token in a value, or for the operator.
-func (s *site) as(value string, overGRPC bool) *site {
+// as returns the site for the holder of the token in a value, or for the operator, at an interface.
+func (s *site) as(value, via string) *site {
 	s = s.clone()
 	if value != "" {
-		token := s.values[value]
-		s.http, s.env = s.http.As(token), append(slices.Clip(s.env), "CONCLAVE_TOKEN="+token)
-		if overGRPC {
-			s.grpc = s.grpc.As(token)
-		}
+		s.api, s.env = s.api.As(s.values[value]), append(slices.Clip(s.env), "CONCLAVE_TOKEN="+s.values[value])
 	}
-	s.api = s.http
-	if overGRPC {
-		s.api = s.grpc
+	switch via {
+	case viaGRPC:
+		s.api = s.grpc.As(s.api.Token)
+	case viaConsole:
+		s.visit = (&system{t: s.t, web: s.api.HTTP, urls: []string{s.api.URL}, token: s.api.Token}).signIn()
 	}
 	return s
 }
@@ -221,14 +218,9 @@ func (s *site) command(ctx context.Context, line string) *exec.Cmd {
 	return x
 }
 
-// page loads a page of the console. The first turn includes the sign-in.
+// page loads a page of the console.
 func page(address string) step {
-	return func(s *site) (string, error) {
-		if s.visit == nil {
-			s.visit = (&system{t: s.t, web: s.http.HTTP, urls: []string{s.http.URL}, token: s.http.Token}).signIn()
-		}
-		return s.visit(s.expand(address)), nil
-	}
+	return func(s *site) (string, error) { return s.visit(s.expand(address)), nil }
 }
 
 // inOrder returns the output of the last step.
@@ -262,7 +254,7 @@ func repeat(of size, workers int, steps ...step) step {
 
 // by runs steps with the token in a value.
 func by(value string, steps ...step) step {
-	return func(s *site) (string, error) { return inOrder(steps...)(s.as(value, false)) }
+	return func(s *site) (string, error) { return inOrder(steps...)(s.as(value, viaHTTP)) }
 }
 
 // keep sets a value to a JSON field of a step's output: a string, or the items of an array.

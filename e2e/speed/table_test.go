@@ -62,22 +62,26 @@ type row struct {
 
 const batchShare = 0.2
 
+const viaHTTP, viaGRPC, viaCLI, viaConsole = "HTTP", "gRPC", "CLI", "Console"
+
 // plan says at which sizes, in percent of the usual one, and how often the rows run.
 type plan struct {
 	percents []int
 	rounds   int
+	vault bool
 }
 
 const (
-	// No further round of a row starts after rowTime.
-	rowTime, turnTime = 1500 * time.Millisecond, 15 * time.Millisecond
-	callsPerTurn      = 20
+	// No third or later round of a row starts after rowTime, and no second one after slowTime.
+	rowTime, slowTime = time.Second, 3 * time.Second
+	// A turn repeats a call until it has reached one of these.
+	turnTime, callsPerTurn = 15 * time.Millisecond, 20
 )
 
 // TestWideTable follows docs/reference/performance.md#all-operations.
 func TestWideTable(t *testing.T) {
 	testsize.Bench(t)
-	results := plan{percents: []int{100, 1000}, rounds: 8}.run(t)
+	results := plan{percents: []int{100, 1000}, rounds: 8, vault: true}.run(t)
 	slices.SortStableFunc(results, func(a, b result) int { return cmp.Compare(b.excess(), a.excess()) })
 	table := []string{"| Operation | Interface | Usual, ms | Ten times, ms | Growth | Vault's ratio | Target | Met |", "|---|---|--:|--:|--:|--:|---|---|"}
 	met := 0
@@ -104,7 +108,7 @@ func (p plan) run(t *testing.T) (results []result) {
 			var sites []*site
 			for _, percent := range p.percents {
 				sites = append(sites, conclaveSite(t, percent))
-				if g.vault {
+				if g.vault && p.vault {
 					sites = append(sites, vaultSite(t, percent))
 				}
 			}
@@ -154,19 +158,19 @@ func (p plan) runRow(t *testing.T, r row, all []*site) (results []result) {
 	for _, way := range []struct {
 		via          string
 		ours, vaults step
-	}{{"HTTP", firstOf(r.api, r.http), request}, {"gRPC", firstOf(r.api, r.grpc), request}, {"CLI", r.cli, r.vaultCLI}, {"Console", r.console, nil}} {
+	}{{viaHTTP, firstOf(r.api, r.http), request}, {viaGRPC, firstOf(r.api, r.grpc), request}, {viaCLI, r.cli, r.vaultCLI}, {viaConsole, r.console, nil}} {
 		if way.ours == nil {
 			continue
 		}
 		out := result{row: r, via: way.via}
 		for _, s := range sites {
 			if s.vault == nil {
-				out.ours = append(out.ours, &series{s.as(r.as, way.via == "gRPC"), s, r, way.ours, nil})
+				out.ours = append(out.ours, &series{s.as(r.as, way.via), s, r, way.ours, nil})
 			} else if way.vaults != nil {
-				out.vaults = append(out.vaults, &series{s.as(r.as, false), s, r, way.vaults, nil})
+				out.vaults = append(out.vaults, &series{s.as(r.as, viaHTTP), s, r, way.vaults, nil})
 			}
 			if r.single != nil {
-				out.singles = append(out.singles, &series{s.as(r.as, true), s, *r.single, r.single.grpc, nil})
+				out.singles = append(out.singles, &series{s.as(r.as, viaGRPC), s, *r.single, r.single.grpc, nil})
 			}
 		}
 		if out.err = p.inTurns(slices.Concat(out.ours, out.vaults, out.singles)); out.err != nil {
@@ -179,8 +183,11 @@ func (p plan) runRow(t *testing.T, r row, all []*site) (results []result) {
 }
 
 func (p plan) inTurns(all []*series) error {
-	began := time.Now()
-	for round := 0; round < p.rounds && time.Since(began) < rowTime; round++ {
+	began, limit := time.Now(), slowTime
+	for round := 0; round < p.rounds && time.Since(began) < limit; round++ {
+		if round > 0 {
+			limit = rowTime
+		}
 		for _, s := range all {
 			if err := s.turn(); err != nil {
 				return fmt.Errorf("%v: %w", s.site, err)
