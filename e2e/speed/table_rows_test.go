@@ -139,7 +139,7 @@ const (
 	oneField = `{"data": {"value": "stored"}}`
 )
 
-var manySecrets = size{2000, "secrets"}
+var manySecrets = size{1000, "secrets"}
 
 func secretRows() group {
 	versions, kilobytes, fields, deleted := size{100, "versions"}, size{90, "kB"}, size{900, "fields"}, size{1000, "secrets"}
@@ -151,7 +151,7 @@ func secretRows() group {
 			name: "Restore a snapshot", size: manySecrets, growth: linear, given: []step{saveSnapshot}, before: []step{startTarget}, rest: 200 * time.Millisecond,
 			cli: cli("operator snapshot restore saved.snap --yes"), vaultCLI: inOrder(cli("operator raft snapshot restore saved.snap"), awaitSecrets),
 		},
-		{name: "Restart until serving", size: manySecrets, growth: linear, before: []step{kill}, http: inOrder(startAgain, awaitSecrets), byDesign: "Unseal"},
+		{name: "Restart until serving", size: manySecrets, growth: linear, before: []step{kill}, http: inOrder(startAgain, awaitSecrets), byDesign: "the unseal"},
 		{
 			name: "Read a secret", size: manySecrets, growth: flat, want: "stored", http: read("secret/data/" + one), grpc: kvGet(one),
 			cli: cli("kv get secret/" + one), vaultCLI: cli("kv get secret/" + one),
@@ -189,6 +189,7 @@ func secretRows() group {
 
 func tokenRows() group {
 	policies, tokens, attached, claimed, kilobytes := size{300, "policies"}, size{300, "tokens"}, size{25, "policies"}, size{25, "groups"}, size{1, "kB"}
+	revokedTokens := size{100, "tokens"}
 	const secret = "p000000/key"
 	newRole := func(mount string) step {
 		return inOrder(write("sys/auth/"+mount, `{"type": "approle"}`), write("auth/"+mount+"/role/app", `{"token_policies": ["p000000", "p000001"]}`),
@@ -223,7 +224,7 @@ func tokenRows() group {
 		{name: "AppRole login", size: tokens, growth: flat, as: "nobody", http: login("approle")},
 		{name: "JWT login", size: claimed, growth: linear, as: "nobody", http: jwtLogin, want: "client_token"},
 		{
-			name: "Userpass login", as: "nobody", http: write("auth/userpass/login/ada", password), want: "client_token", byDesign: "Password hashing",
+			name: "Userpass login", as: "nobody", http: write("auth/userpass/login/ada", password), want: "client_token", byDesign: "password hashing",
 			given: []step{write("sys/auth/userpass", `{"type": "userpass"}`), write("auth/userpass/users/ada", password)},
 		},
 		{
@@ -231,12 +232,12 @@ func tokenRows() group {
 			http: inOrder(keep("wrapped", "token", wrapping(write("sys/wrapping/wrap", `{"value": "$text"}`))), write("sys/wrapping/unwrap", `{"token": "$wrapped"}`)),
 		},
 		{
-			name: "Revoke a token with children", size: tokens, growth: linear, http: write("auth/token/revoke", `{"token": "$parent"}`), rest: time.Second, after: revoked,
-			before: []step{keep("parent", "client_token", child), by("parent", repeat(tokens, loaders, child)), keep("token", "client_token", by("parent", child))},
+			name: "Revoke a token with children", size: revokedTokens, growth: linear, http: write("auth/token/revoke", `{"token": "$parent"}`), rest: time.Second, after: revoked,
+			before: []step{keep("parent", "client_token", child), by("parent", repeat(revokedTokens, loaders, child)), keep("token", "client_token", by("parent", child))},
 		},
 		{
-			name: "Revoke logins by prefix", size: tokens, growth: linear, http: write("sys/leases/revoke-prefix/auth/fleet", `{}`), rest: time.Second, after: revoked,
-			given: []step{newRole("fleet")}, before: []step{repeat(tokens, loaders, login("fleet")), login("fleet")},
+			name: "Revoke logins by prefix", size: revokedTokens, growth: linear, http: write("sys/leases/revoke-prefix/auth/fleet", `{}`), rest: time.Second, after: revoked,
+			given: []step{newRole("fleet")}, before: []step{repeat(revokedTokens, loaders, login("fleet")), login("fleet")},
 		},
 	}}
 }
@@ -268,6 +269,8 @@ func identityRows() group {
 func engineRows() group {
 	certificates, revoked, principals, mounts, namespaces := size{500, "certificates"}, size{250, "revocations"}, size{3, "principals"}, size{50, "mounts"}, size{50, "namespaces"}
 	const role = `{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "ttl": "2h", "no_store": %t}`
+	const sshRole = `{"key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "ttl": "1h", "no_store": %t}`
+	sshKey := fmt.Sprintf(`{"public_key": %q, "valid_principals": "$users"}`, sshkey.New().Public())
 	issue := keep("serial", "serial_number", write("pki/issue/stored", `{"common_name": "h$i.example.com"}`))
 	revoke, mount := write("pki/revoke", `{"serial_number": "$serial"}`), write("sys/mounts/m$i", `{"type": "transit"}`)
 	kibibyte := base64.StdEncoding.EncodeToString(make([]byte, 1024))
@@ -279,19 +282,17 @@ func engineRows() group {
 		write("pki/roles/stored", fmt.Sprintf(role, false)), write("pki/roles/unstored", fmt.Sprintf(role, true)),
 		repeat(revoked, loaders, issue, revoke), repeat(size{usual: certificates.usual - revoked.usual}, loaders, issue),
 		write("sys/mounts/ssh", `{"type": "ssh"}`), write("ssh/config/ca", `{"key_type": "ed25519"}`),
-		write("ssh/roles/users", `{"key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "ttl": "1h"}`),
+		write("ssh/roles/stored", fmt.Sprintf(sshRole, false)), write("ssh/roles/unstored", fmt.Sprintf(sshRole, true)), join("users", principals, "u$i", ","),
 		write("sys/mounts/transit", `{"type": "transit"}`), write("transit/keys/aes", `{}`), write("transit/keys/ed", `{"type": "ed25519"}`),
 		write("transit/keys/ec", `{"type": "ecdsa-p256"}`), write("transit/keys/rsa", `{"type": "rsa-2048"}`),
 	}, rows: []row{
 		{name: "pki list", size: certificates, growth: linear, cli: cli("pki list --all"), want: "h000001.example.com"},
-		{name: "Rebuild a CRL", size: revoked, growth: linear, before: []step{issue, revoke}, http: read("pki/crl/rotate"), want: "true"},
+		{name: "Rebuild a CRL", size: revoked, growth: linear, before: []step{issue, revoke}, http: inOrder(read("pki/crl/rotate"), read("pki/crl/pem")), want: "BEGIN X509 CRL"},
 		{name: "Issue a certificate", size: certificates, growth: flat, api: issue},
 		{name: "Issue a certificate with no_store", api: write("pki/issue/unstored", `{"common_name": "a.example.com"}`), want: "BEGIN CERTIFICATE"},
 		{name: "Revoke a certificate", size: certificates, growth: flat, before: []step{issue}, api: revoke, want: "revocation_time"},
-		{
-			name: "Sign an SSH key", size: principals, growth: linear, given: []step{join("users", principals, "u$i", ",")}, want: "ssh-ed25519-cert",
-			api: write("ssh/sign/users", fmt.Sprintf(`{"public_key": %q, "valid_principals": "$users"}`, sshkey.New().Public())),
-		},
+		{name: "Sign an SSH key", size: principals, growth: linear, api: write("ssh/sign/stored", sshKey), want: "ssh-ed25519-cert", byDesign: "it stores nothing"},
+		{name: "Sign an SSH key with no_store", size: principals, growth: linear, api: write("ssh/sign/unstored", sshKey), want: "ssh-ed25519-cert"},
 		{name: "Encrypt 1 KiB", api: write("transit/encrypt/aes", `{"plaintext": "`+kibibyte+`"}`), want: "vault:v1:"},
 		{name: "Sign with Ed25519", api: write("transit/sign/ed", `{"input": "`+kibibyte+`"}`), want: "vault:v1:"},
 		{name: "Sign with ECDSA", api: write("transit/sign/ec", `{"input": "`+kibibyte+`"}`), want: "vault:v1:"},

@@ -169,9 +169,9 @@ func (p plan) runRow(t *testing.T, r row, all []*site) (results []result) {
 			} else if way.vaults != nil {
 				out.vaults = append(out.vaults, &series{s.as(r.as, viaHTTP), s, r, way.vaults, nil})
 			}
-			if r.single != nil {
-				out.singles = append(out.singles, &series{s.as(r.as, viaGRPC), s, *r.single, r.single.grpc, nil})
-			}
+		}
+		if r.single != nil {
+			out.singles = []*series{{sites[0].as(r.as, viaGRPC), sites[0], *r.single, r.single.grpc, nil}}
 		}
 		if out.err = p.inTurns(slices.Concat(out.ours, out.vaults, out.singles)); out.err != nil {
 			t.Errorf("%s: %v", way.via, out.err)
@@ -245,7 +245,7 @@ func (s *series) milliseconds() float64 {
 	return 1000 * load.Median(s.costs[min(1, len(s.costs)-1):]).Seconds()
 }
 
-// result is a line of the table. Each slice has a series for each size.
+// result is a line of the table. It has a series for each size, but singles only for the usual one.
 type result struct {
 	row
 	via                   string
@@ -265,10 +265,10 @@ func (r result) vaultRatios() (ratios []float64) {
 	return ratios
 }
 
-// share compares the largest size with the single requests.
+// share compares the cost of an item at the largest size with that of a single request.
 func (r result) share() float64 {
-	last := len(r.singles) - 1
-	return r.ours[last].milliseconds() / r.singles[last].milliseconds()
+	perItem := func(s *series) float64 { return s.milliseconds() / float64(s.size) }
+	return perItem(r.ours[len(r.ours)-1]) / perItem(r.singles[0])
 }
 
 // excess is the factor by which the row misses its worst target. It is at most 1 if all are met.
@@ -302,8 +302,10 @@ func (r result) String() string {
 	for _, ratio := range r.vaultRatios() {
 		ratios = append(ratios, rounded(ratio))
 	}
-	if len(ratios) > 0 {
-		targets = append(targets, cmp.Or(r.byDesign, "Vault's cost"))
+	if r.byDesign != "" {
+		targets = append(targets, "Vault may be cheaper: "+r.byDesign)
+	} else if len(ratios) > 0 {
+		targets = append(targets, "Vault's cost")
 	}
 	if r.single != nil {
 		targets = append(targets, fmt.Sprintf("%g of single requests (is %.2f)", batchShare, r.share()))
