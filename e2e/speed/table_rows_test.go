@@ -98,7 +98,7 @@ func teamRows() group {
 		{name: "Delete a secret without references", size: services, growth: flat, before: []step{write("secret/data/unused", oneField)}, http: send("delete", "secret/data/unused", "")},
 		{name: "policy unused", size: services, growth: 12, cli: cli("policy unused --since 1h"), want: "s$last"},
 		{
-			name: "policy what-if", size: services, growth: linear, cli: fails("exit status 2", cli("policy what-if app." + team + ".s000000.prod none.hcl --since 1h")), want: "s000000/prod/config",
+			name: "policy what-if", size: services, growth: linear, cli: fails("exit status 2", cli("policy what-if app."+team+".s000000.prod none.hcl --since 1h")), want: "s000000/prod/config",
 			given: []step{file("none.hcl", `path "secret/data/other" { capabilities = ["read"] }`)},
 		},
 		{name: "inventory", size: services, growth: linear, cli: cli("inventory"), want: "s$last"},

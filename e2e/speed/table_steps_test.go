@@ -39,8 +39,8 @@ type site struct {
 	proxy grpc.ClientConnInterface
 	// Commands run in dir, with the context in home.
 	program, dir, home, stdin string
-	env                 []string
-	visit               func(page string) string
+	env                       []string
+	visit                     func(page string) string
 
 	// values, size and index are for expand.
 	values      map[string]string

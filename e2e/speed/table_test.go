@@ -68,7 +68,7 @@ const viaHTTP, viaGRPC, viaCLI, viaConsole = "HTTP", "gRPC", "CLI", "Console"
 type plan struct {
 	percents []int
 	rounds   int
-	vault bool
+	vault    bool
 }
 
 const (
@@ -202,9 +202,9 @@ type series struct {
 	*site
 	// operator is the site before it got the row's caller.
 	operator *site
-	row   row
-	do    step
-	costs []time.Duration
+	row      row
+	do       step
+	costs    []time.Duration
 }
 
 func (s *series) turn() error {
