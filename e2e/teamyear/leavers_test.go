@@ -158,7 +158,7 @@ func TestEachCredentialOfALeaverIsReported(t *testing.T) {
 			y.Advance(time.Minute) // an app can have only some service tokens
 			granted, weakened = append(granted, append(p.granted, "staff:"+p.name)...), append(weakened, p.weakened...)
 		}
-		pack := y.pack(began.Add(-time.Second))
+		pack := packOf(y.Stage, "gdpr", began.Add(-time.Second))
 		y.expectEntries(pack, granted, "access", "members")
 		y.expectEntries(pack, weakened, "controls")
 		y.expect(y.seen["a credential remained"] > 0, "no credential has outlasted a removal")
@@ -189,14 +189,16 @@ func (p *privileged) end(ending string) {
 	}
 }
 
-func (y *year) pack(since time.Time) fs.FS {
-	p := y.Must(engine.Write, "sys/evidence/packs", &conclavev1.CreateEvidenceRequest{Framework: "gdpr", Since: timestamppb.New(since)}).(*conclavev1.EvidencePack)
+func packOf(s *scenario.Stage, framework string, since time.Time) fs.FS {
+	p := s.Must(engine.Write, "sys/evidence/packs", &conclavev1.CreateEvidenceRequest{Framework: framework, Since: timestamppb.New(since)}).(*conclavev1.EvidencePack)
 	var archive []byte
 	for number := range p.Parts {
-		archive = slices.Concat(archive, y.Must(engine.Read, fmt.Sprintf("sys/evidence/packs/%s/parts/%d", p.Id, number), new(conclavev1.Nothing)).(*conclavev1.EvidencePart).Data)
+		archive = slices.Concat(archive, s.Must(engine.Read, fmt.Sprintf("sys/evidence/packs/%s/parts/%d", p.Id, number), new(conclavev1.Nothing)).(*conclavev1.EvidencePart).Data)
 	}
 	files, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
-	y.ok(err)
+	if err != nil {
+		s.Fatal(err)
+	}
 	return files
 }
 

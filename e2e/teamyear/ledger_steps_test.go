@@ -41,6 +41,8 @@ var ledgerSteps = []ledgerStep{
 	{"stop a program", 1, (*ledgerYear).stopProgram},
 	{"read with a token", 2, (*ledgerYear).readWithToken},
 	{"leave", 2, (*ledgerYear).leave},
+	{"leave one environment", 1, (*ledgerYear).leaveOneEnvironment},
+	{"lose withdrawals", 1, (*ledgerYear).loseWithdrawals},
 	{"rotate and roll back", 1, (*ledgerYear).rollBackPassword},
 	{"leak the password", 1, func(y *ledgerYear) bool { return y.rotate(true) }},
 	{"write metadata", 1, (*ledgerYear).writeMetadata},

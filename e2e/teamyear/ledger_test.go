@@ -99,7 +99,7 @@ var (
 	// ledgerSituations must occur, or a comparison would have had nothing to find.
 	ledgerSituations = []string{
 		"certain holder", "possible holder", "holder in a gap", "value of a leaver's token", "credential revoked as advised",
-		"running program", "silent program", "abandoned idle password", "password returned",
+		"running program", "silent program", "abandoned idle password", "password returned", "access beyond the removal",
 	}
 )
 
