@@ -22,6 +22,9 @@ const maxFact = 300
 // journalChange records a request that changes access or a control, in its own transaction and in
 // its audit record. Evidence packs, audit searches and team activity thus have the same text.
 func (c *call) journalChange(a *attempt, t mount.Target, op *Op, call *engine.Call) error {
+	if err := c.core.inventory.JournalWrites(a.tx, a.now, c.identity.Author); err != nil {
+		return err
+	}
 	declared := journal.Declarations()[journal.Route{Engine: t.Mount.Engine.Type, Pattern: t.Route.Pattern}]
 	described := slices.IndexFunc(call.Facts, func(f engine.Fact) bool { return f.Name == engine.FactChange })
 	if declared.Kind == "" || declared.IfDescribed && described < 0 {
@@ -50,19 +53,13 @@ func (c *call) journalChange(a *attempt, t mount.Target, op *Op, call *engine.Ca
 		e.Environments = []string{environment}
 	}
 	if team != "" {
-		e.Sentence = cmp.Or(call.Sentence, describeRoute(declared.Kind, e, t.Route, op.Path))
+		verb := "changed "
+		if op.Verb == engine.Delete {
+			verb = "removed "
+		}
+		e.Sentence = cmp.Or(call.Sentence, verb+journal.Subject(e))
 	}
 	return journal.Add(a.tx, a.now, journal.OfTeam(declared.Kind, team), e)
-}
-
-// describeRoute is the sentence of a route whose handler has none.
-func describeRoute(kind string, e *journal.Entry, r *engine.Route, path string) string {
-	about := &journal.Entry{Team: e.Team, Environments: e.Environments}
-	namesService := strings.HasPrefix(path, "sys/apps/") || strings.HasPrefix(path, "sys/variables/")
-	if parts := strings.Split(path, "/"); namesService && len(parts) >= 5 {
-		about.Team += "/" + parts[3]
-	}
-	return journal.Describe(kind, about) + ": " + r.Summary
 }
 
 func summarize(r *engine.Route, facts []engine.Fact) string {

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ func (c teamCaller) reports(at, input string, parts ...string) {
 		if s.Uncertain {
 			got += "?"
 		}
-		got += strings.Join(s.UsedBy, ",")
+		got += strings.Join(s.UsedBy, ",") + fmt.Sprint(" settings", s.Settings, s.Commands)
 	}
 	for _, part := range parts {
 		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(got, text) == absent {
@@ -81,7 +82,7 @@ func TestReportFollowsReferencesAndPromotions(t *testing.T) {
 	lead.write(prod, `{"from": "dev", "promote": ["KEY"], "unset": ["A", "B"]}`)
 	lead.write(dev, `{"set": [{"name": "KEY", "value": "new"}]}`)
 	lead.reports(remove, annDryRun, "dev[A B URL]", "prod[KEY]")
-	operator.login(`{"name": "bob"}`).reports(remove, annDryRun, "!prod[", "Copies in secrets that you cannot read")
+	operator.login(`{"name": "bob"}`).reports(remove, annDryRun, "!prod[", "secrets that you cannot read", "do not manage: staging, prod")
 	ann.reads("dev")
 	lead.write(dev, `{"set": [{"name": "URL", "reference": true, "value": "u:other@${A}"}]}`)
 	lead.reports(remove, annDryRun, "dev[A B KEY]", "prod[KEY]")
@@ -124,7 +125,7 @@ func TestReportKeepsPromotionsOfPrunedVersions(t *testing.T) {
 	ann.reads("dev")
 	lead.write("sys/variables/web/shop/prod", `{"from": "dev", "promote": ["KEY"], "unset": ["A", "B"]}`)
 	set("dev", "new")
-	const gap = "their copies are not listed: secret/web/shop/dev/config (2)"
+	const gap = "their copies are not listed: web/shop (dev) (2)"
 	lead.reports(remove, annDryRun, gap)
 	ann.reads("dev")
 	lead.reports(remove, annDryRun, gap)
@@ -156,7 +157,9 @@ func TestReportNamesSettings(t *testing.T) {
 	lead.write("sys/services/web/mail", `{}`)
 	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	operator.login(`{"name": "ann"}`).write("sys/variables/web/mail/prod", `{"set": [{"name": "PORT", "value": "80"}, {"name": "KEY", "value": "`+rand.Text()+`"}]}`)
-	lead.reports(remove, annDryRun, "prod[KEY PORT]", "no replacement: PORT.")
+	lead.reports(remove, annDryRun, "prod[KEY PORT]", "settings[PORT]", "[conclave env set KEY --service web/mail --env prod]", "!PORT.")
+	lead.reports(remove, `{"member": "ann", "dry_run": true, "keep_roles": true}`, "prod[KEY PORT]", "developer in prod", "!env set")
+	lead.rejects(remove, `{"member": "ann", "keep_roles": true}`, "requires dry_run")
 }
 
 func TestUnopenedSecretIsChangedOnlyIfWrittenLater(t *testing.T) {
@@ -184,5 +187,56 @@ func TestReportCoversAValueThatWasReadInAnotherTeam(t *testing.T) {
 		t.Fatal(err)
 	}
 	operator.reports(remove, annDryRun, "prod[token]", "![other]")
-	lead.reports(remove, annDryRun, "!prod[token]", "Secrets whose metadata you cannot read")
+	lead.reports(remove, annDryRun, "!prod[token]", "Values in or from secrets that you cannot read")
+}
+
+func TestReportNamesTheCreatorOfAToken(t *testing.T) {
+	operator, lead := setUpTeams(t, nil)
+	operator.policy("tokens", `path "auth/token/create*" { capabilities = ["update", "sudo"] }`)
+	operator.policy("reader", `path "secret/data/web/*" { capabilities = ["read"] }`)
+	lead.write(add, `{"member": "ann", "role": "viewer", "environments": "dev"}`)
+	create := func(by teamCaller, name string) teamCaller {
+		created := by.write("auth/token/create-orphan", `{"display_name": "`+name+`", "policies": ["tokens", "reader"]}`).(*conclavev1.LoginResponse)
+		by.Stage = by.WithToken(created.Token)
+		return by
+	}
+	create(create(operator.login(`{"name": "ann", "policies": ["tokens"]}`), "first"), "second")
+	lead.reports(remove, annDryRun, "first, which the person created", "second, which was created with a credential from the person")
+}
+
+func TestActivityNamesPersonObjectAndExpiry(t *testing.T) {
+	operator, lead := setUpTeams(t, nil)
+	const prod, schedule = "sys/variables/web/shop/prod", shopPath + "/rotations/SESSION_KEY"
+	set := func(name string) { lead.write(prod, `{"set": [{"name": "`+name+`", "value": "`+rand.Text()+`"}]}`) }
+	lead.write("sys/services/web/shop", `{}`)
+	lead.write("sys/teams/web/add-limited", `{"member": "ann", "role": "developer", "environments": "prod", "ttl_seconds": 60}`)
+	lead.write("sys/sharing/secret/web/shop/prod/config", `{"with": "staff:ann"}`)
+	lead.Must(engine.Delete, "sys/sharing/secret/web/shop/prod/config", &conclavev1.UnshareSecretRequest{With: "staff:ann"})
+	set("PAY_KEY")
+	lead.write(prod+"/leaked", `{"names": ["PAY_KEY"]}`)
+	set("PAY_KEY")
+	set("SESSION_KEY")
+	lead.write(schedule+"/schedule", `{"rotator": "random", "every": "30d"}`)
+	lead.write(schedule, `{"compromised": true}`)
+	lead.write(shopPath+"/identities/job", `{"identity": "cert"}`)
+	operator.Node.Clock = operator.Node.Clock.Add(2 * time.Minute)
+
+	activity := lead.Must(engine.Read, "sys/teams/web/activity", new(conclavev1.TeamActivityRequest)).(*conclavev1.TeamActivity)
+	var text string
+	for _, x := range activity.Changes {
+		text += x.GetSentence() + "\n"
+	}
+	for _, want := range []string{
+		"gave staff:ann the developer role in prod until ", "lost the developer role in prod, which expired",
+		"shared web/shop (prod) with staff:ann until ", "stopped sharing web/shop (prod) with staff:ann",
+		"replaced the leaked value of PAY_KEY in web/shop (prod)", "saved the schedule of SESSION_KEY in web/shop (prod)",
+		"marked SESSION_KEY in web/shop (prod) as leaked, and started its rotation", "changed the login job of web/shop (prod)",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("want %q in:\n%s", want, text)
+		}
+	}
+	if regexp.MustCompile(`a control|changed access|secret/`).MatchString(text) || len(activity.NotCovered) > 0 {
+		t.Errorf("got a route, a path or a gap in:\n%s%q", text, activity.NotCovered)
+	}
 }

@@ -40,6 +40,7 @@ var pages = map[string]handler{
 	"services/token/revoke":  withEnvironment(revokeTokenPage),
 	"services/team":          teamPage,
 	"services/team/remove":   removeMemberPage,
+	"services/team/report":   memberReportPage,
 	"services/team/invite":   invitePage,
 	"services/team/reset":    resetPage,
 	"services/team/activity": activityPage,

@@ -16,3 +16,13 @@ func TestConsoleChangesARole(t *testing.T) {
 	ada.get("members").follow("Change ada").submit("Set role", "role", "viewer").shows("without an admin")
 	ada.get("members").follow("Remove ada").submit("Remove member").shows("without an admin")
 }
+
+// The report was the response to the form, so going back to it showed the form.
+func TestRemovalReportHasAnAddress(t *testing.T) {
+	t.Parallel()
+	ada := newWorld(t, 1).withShop().signIn("ada")
+	const report = "services/team/report?team=web&member=ben"
+	ada.get(report).shows("Can still read", "developer in dev")
+	ada.get("members").follow("Remove ben").submit("Remove member").shows("Removed 1 role", "Report on", "Replaced values leave this page")
+	ada.get(report).shows("Report on", "What remains").hides("Can still read")
+}

@@ -193,6 +193,7 @@ func removeMemberPage(r *request) (*view.Page, error) {
 	page := &view.Page{
 		Title: "Remove " + memberName(t, name), Lead: "The removal takes effect immediately. A report then lists what to replace.",
 		Crumbs: crumb("Members of "+t.Name, teamLink(t.Name)), Blocks: []view.Block{view.NewCard("", form)},
+		Actions: view.Cell{view.Button("What they know now", memberReportLink(t.Name, name, group))},
 	}
 	r.submit(form, func() error {
 		in := fields{"member": name, "group": group}
@@ -200,38 +201,10 @@ func removeMemberPage(r *request) (*view.Page, error) {
 			in["service"] = r.field("service")
 		}
 		out, err := r.changeMember(t, "remove", in)
-		if err == nil {
-			page.Title, page.Lead, page.Blocks = "Removal of "+memberName(t, out.Name), "", removalReport(out)
+		if err != nil {
+			return err
 		}
-		return err
+		return r.showRemoval(page, t, out, group)
 	})
 	return page, nil
-}
-
-func removalReport(report *conclavev1.MemberReport) []view.Block {
-	known := view.NewTable("Secret", "Variables", "Last access").Or("No recorded reads or writes of current values", "", "")
-	for _, k := range report.Read {
-		name := view.Path(k.Path).To(pageOf("secret", k.Path))
-		if k.Service != "" {
-			name = view.Path(k.Service).To(link("services/show", "service", k.Service))
-		}
-		known.Add(view.Cell{name, view.Tag(k.Environment), view.Detail("Used by " + strings.Join(k.UsedBy, ", ")).If(len(k.UsedBy) > 0)}, append(each(k.Fields, view.Tag), view.Muted("Uncertain").If(k.Uncertain)), view.Time(k.LastRead))
-	}
-	var remains view.Items
-	for _, x := range report.Remains {
-		remains = append(remains, view.Item{Tone: view.Warn, Title: view.Cell{view.Text(labelOf(x.Kind))}, Detail: x.Detail})
-	}
-	done := "Removed " + plural(len(report.Roles), "role") + "."
-	if report.RevokedEnrollmentTokens > 0 {
-		done += " Unused invitations and enrollment tokens that were revoked: " + number(report.RevokedEnrollmentTokens) + "."
-	}
-	if report.RevokedLeases > 0 {
-		done += " Started to revoke " + plural(report.RevokedLeases, "lease") + "."
-	}
-	return []view.Block{
-		view.Notice{Tone: view.Good, Text: done + " Save or print this report. Later, only 'conclave team remove --dry-run' shows it."},
-		view.NewCard("Read or written, and not replaced since", known),
-		view.NewCard("What remains", orEmpty(remains, "No other access was found", "")),
-		view.Notes(prefixed("Not covered: ", report.NotCovered)),
-	}
 }

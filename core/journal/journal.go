@@ -61,21 +61,6 @@ func KindsOfTeams(v *state.View, kind string) (all []string) {
 // Entry is one change.
 type Entry = peerv1.EvidenceEntry
 
-// Describe returns the sentence for an entry of a team whose writer has recorded none.
-func Describe(kind string, e *Entry) string {
-	where := e.Team
-	if len(e.Environments) > 0 {
-		where += " (" + strings.Join(e.Environments, ", ") + ")"
-	}
-	switch kind {
-	case Membership:
-		return "changed the roles or the account of " + e.Object + " in " + where
-	case Access:
-		return "changed access in " + where
-	}
-	return "changed a control in " + where
-}
-
 // Add buffers an entry in the namespace of a transaction.
 func Add(tx *state.Tx, now time.Time, kind string, e *Entry) error {
 	e.Time, e.Detail = now.Unix(), redact.Text(e.Detail)

@@ -36,7 +36,7 @@ func TestPackNamesWhoGaveARoleToWhom(t *testing.T) {
 		y.Write("sys/access/offboard", `{"person": "staff:sam"}`)
 		y.Write("identity/entity/id/"+sam, `{"disabled": false}`)
 
-		pack := y.pack(began.Add(-time.Second))
+		pack := packOf(y.Stage, "gdpr", began.Add(-time.Second))
 		for table, rows := range map[string][]string{
 			"members": {
 				`staff:mia,"token ben \(` + named.Accessor[:8] + `\), created by entity:\w+ \(staff:ada\)",added team.web.prod.developer`,

@@ -197,7 +197,7 @@ func (y *year) compareLeaver(got *conclavev1.MemberReport) {
 				listed := slices.ContainsFunc(got.Read, func(k *conclavev1.KnownSecret) bool {
 					return k.Path == path && (len(k.Fields) == 0 || slices.Contains(k.Fields, field))
 				})
-				isUnknown := !s.retains(credential) && mentions(got.NotCovered, "gone", s.path)
+				isUnknown := !s.retains(credential) && mentionsGone(got.NotCovered, s.path)
 				y.expect(listed || isUnknown || y.disclaimed(s, credential, at, got.NotCovered), "%s had %s in %s %d days ago, but the report omits %s: %v", y.who, credential, s.path, y.now().Sub(at)/day, place, got)
 				y.saw("leaver knew a value", listed)
 			}

@@ -5,6 +5,7 @@ package teamyear
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +73,7 @@ func (y *ledgerYear) hasHad(who, value string) bool {
 func (y *ledgerYear) isInGap(r receipt, notes []string) bool {
 	exists := slices.ContainsFunc(y.versions(r.secret), func(v *conclavev1.Version) bool { return v.Version == r.version && !v.Destroyed })
 	isOld := y.now().Sub(r.at) >= memory-time.Hour
-	inGap := r.isLost && mentions(notes, "a restore") || isOld && mentions(notes, "90 days") || !exists && mentions(notes, "gone", r.secret)
+	inGap := r.isLost && mentions(notes, "a restore") || isOld && mentions(notes, "90 days") || !exists && mentionsGone(notes, r.secret)
 	y.saw("holder in a gap", inGap)
 	return inGap
 }
@@ -183,4 +184,10 @@ func (y *ledgerYear) compareTokens(app string) {
 			}
 		}
 	}
+}
+
+// mentionsGone accepts a secret's path, or for a team's report, its service and environment.
+func mentionsGone(notes []string, secret string) bool {
+	app := path.Dir(strings.TrimPrefix(secret, "secret/"))
+	return mentions(notes, "gone", secret) || path.Base(secret) == "config" && mentions(notes, "gone", path.Dir(app)+" ("+path.Base(app)+")")
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
-// grant is access that a step has given, and later withdraws.
-type grant struct {
+// givenAccess is access that a step has given, and later withdraws.
+type givenAccess struct {
 	what  string
 	works func() bool
 	// isReviewed selects it in an access review, and withdraw is the other way to withdraw it.
@@ -74,18 +74,18 @@ func (y *ledgerYear) leaveOneEnvironment() bool {
 }
 
 // giveGrants gives access to prod in each way that an admin has.
-func (y *ledgerYear) giveGrants() []grant {
+func (y *ledgerYear) giveGrants() []givenAccess {
 	app := y.prodApp()
 	viewer, guest, token := y.addGuest("viewer", "prod"), y.addGuest("viewer", "dev"), y.createServiceToken(lead, app)
 	share := "sys/sharing/secret/" + app + "/config"
 	y.as(lead).Write(share, `{"with": "staff:%s"}`, guest)
-	return []grant{{
+	return []givenAccess{{
 		what: "role", works: func() bool { return y.reads(viewer, app) },
-		isReviewed: func(g *conclavev1.ReviewedGrant) bool { return strings.Contains(g.Identity, viewer) },
+		isReviewed: func(g *conclavev1.ReviewedGrant) bool { return g.GetName() == "staff:"+viewer },
 		withdraw:   func() { y.removeFrom(lead, viewer, "prod") },
 	}, {
 		what: "share", works: func() bool { return y.reads(guest, app) },
-		isReviewed: func(g *conclavev1.ReviewedGrant) bool { return strings.Contains(g.Identity, guest) },
+		isReviewed: func(g *conclavev1.ReviewedGrant) bool { return g.GetName() == "staff:"+guest },
 	}, {
 		what: "service token", works: func() bool { return y.works(token) },
 		isReviewed: func(g *conclavev1.ReviewedGrant) bool { return g.Through == "token "+token.name },
@@ -94,14 +94,14 @@ func (y *ledgerYear) giveGrants() []grant {
 }
 
 // review removes the grants, and keeps all others.
-func (y *ledgerYear) review(grants []grant) {
+func (y *ledgerYear) review(grants []givenAccess) {
 	y.Policy("reviewer", `path "sys/access/reviews*" { capabilities = ["read", "update", "sudo"] }`)
 	author, _ := y.By("").Login("staff", `{"name": "author", "policies": ["reviewer"]}`)
 	reviewer, _ := y.By("").Login("staff", `{"name": "reviewer", "policies": ["reviewer"]}`)
 	r := y.By(author).Must(engine.Write, "sys/access/reviews", &conclavev1.StartAccessReviewRequest{Owner: "web", Reviewers: []string{"staff:reviewer"}}).(*conclavev1.AccessReview)
 	in := new(conclavev1.AccessReviewDecisions)
 	for _, g := range r.Grants {
-		if !g.Manual && slices.ContainsFunc(grants, func(x grant) bool { return x.isReviewed(g) }) {
+		if !g.Manual && slices.ContainsFunc(grants, func(x givenAccess) bool { return x.isReviewed(g) }) {
 			in.Remove = append(in.Remove, g.Id)
 		} else {
 			in.Keep = append(in.Keep, g.Id)
@@ -134,11 +134,13 @@ func (y *ledgerYear) isLeaked(app, name string) bool {
 // loseWithdrawals loses withdrawals and a leak mark in a failover, and replays them.
 func (y *ledgerYear) loseWithdrawals() bool {
 	began, app, leaked := y.now(), y.prodApp(), strings.ToUpper(y.newName("token_"))
-	setLeaked := func() { y.as(lead).Write("sys/variables/"+app, `{"set": [{"name": %q, "value": %q}]}`, leaked, y.newKey()) }
+	setLeaked := func() {
+		y.as(lead).Write("sys/variables/"+app, `{"set": [{"name": %q, "value": %q}]}`, leaked, y.newKey())
+	}
 	setLeaked()
 	y.as(lead).Write("sys/variables/"+app, `{"set": [{"name": "OTHER_TOKEN", "value": %q}]}`, y.newKey())
 	reviewed := y.giveGrants()
-	direct := slices.DeleteFunc(y.giveGrants(), func(g grant) bool { return g.withdraw == nil })
+	direct := slices.DeleteFunc(y.giveGrants(), func(g givenAccess) bool { return g.withdraw == nil })
 	all := slices.Concat(reviewed, direct)
 	y.save()
 	before := len(y.statedWithdrawals())

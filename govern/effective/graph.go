@@ -96,7 +96,7 @@ func (s *Store) Graph(v *state.View, now time.Time) (*Graph, error) {
 	if slices.ContainsFunc(g.Spaces, func(in *Space) bool { return in.Count(state.SchedulesPrefix) > 0 }) {
 		g.omit("Only 'conclave access who' shows what the workers of rotation schedules receive.")
 	}
-	g.omit("Batch tokens are not stored, and keep the policies that they were issued with.")
+	g.omit(BatchTokens)
 	return g, nil
 }
 

@@ -177,7 +177,7 @@ func (h *hit) origins(yield func(source, *policy.Rule) bool) {
 	p := h.who
 	switch {
 	case h.share != nil:
-		yield(source{link: link{kind: shared, holder: h.share.Record}, identity: p.Identity, through: "shared by " + h.share.Giver, actor: p.entityID()}, nil)
+		yield(source{link: link{kind: shared, holder: h.share.Record}, identity: p.Identity, name: p.Name, through: "shared by " + h.share.Giver, actor: p.entityID()}, nil)
 	case h.indirect != "":
 		yield(source{link: link{kind: manual, holder: p.Identity}, identity: p.Identity, through: h.indirect}, nil)
 	case p.Caller.IsRoot():

@@ -1,6 +1,7 @@
 package effective
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -33,8 +34,8 @@ type Managers struct {
 }
 
 // Remove buffers the removal of the assignments with some IDs. It skips the manual ones and those
-// that are gone, and fails if anyone would gain access.
-func (g *Graph) Remove(ctx context.Context, call *engine.Call, managers Managers, ids map[string]bool) error {
+// that are gone, and fails if anyone would gain access. The result is by ID.
+func (g *Graph) Remove(ctx context.Context, call *engine.Call, managers Managers, ids map[string]bool) (map[string]Withdrawal, error) {
 	links := map[placedLink]bool{}
 	for _, p := range g.Principals {
 		lost := map[link]bool{}
@@ -44,7 +45,7 @@ func (g *Graph) Remove(ctx context.Context, call *engine.Call, managers Managers
 			}
 		}
 		if err := g.checkNarrows(p, lost); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	for _, in := range g.Spaces {
@@ -55,16 +56,26 @@ func (g *Graph) Remove(ctx context.Context, call *engine.Call, managers Managers
 		}
 	}
 	var members, roles []string
+	withdrawals, all := map[string]Withdrawal{}, maps.Clone(links)
 	for at := range links {
 		tx := state.Whole(call.Tx).In(at.in.View)
 		tx.GuardRights()
 		inner := &engine.Call{Tx: tx.Below(""), Now: call.Now, Answers: call.Answers, Caller: call.Caller}
 		managed, err := managers.remove(ctx, inner, at, links)
 		if err == nil && !managed {
-			err = g.unlink(tx, at.link)
+			err = cmp.Or(g.journalRemoval(tx, at, access.CallerOf(ctx).Author()), g.unlink(tx, at.link))
 		}
-		if err != nil {
-			return err
+		w, failure := withdrawalOf(at, inner)
+		if err := cmp.Or(err, failure); err != nil {
+			return nil, err
+		}
+		withdrawals[at.id()] = w
+		if managed && at.kind != membership { // the role's other policies have gone with it
+			for other := range all {
+				if other.sameRole(at) {
+					withdrawals[other.id()] = w
+				}
+			}
 		}
 		call.Warnings = access.Sorted(append(call.Warnings, inner.Warnings...))
 		if member := factOf(inner, "member_name"); member != "" {
@@ -73,7 +84,7 @@ func (g *Graph) Remove(ctx context.Context, call *engine.Call, managers Managers
 	}
 	call.AuditList("member_name", access.Sorted(members))
 	call.AuditList("team_roles_removed", access.Sorted(roles))
-	return nil
+	return withdrawals, nil
 }
 
 // AlsoRevoked returns the IDs of the tokens' assignments that end with some removed assignments:
@@ -126,18 +137,21 @@ func (m Managers) remove(ctx context.Context, call *engine.Call, at placedLink, 
 	} else if at.kind != rolePolicy {
 		return false, nil
 	}
-	sameRole := func(l placedLink, _ bool) bool { return l.in == at.in && l.kind == at.kind && l.holder == at.holder }
 	var policies []string
 	for l := range pending {
-		if sameRole(l, true) {
+		if l.sameRole(at) {
 			policies = append(policies, l.target)
 		}
 	}
 	managed, err := m.Role(ctx, call, role, policies)
 	if managed {
-		maps.DeleteFunc(pending, sameRole)
+		maps.DeleteFunc(pending, func(l placedLink, _ bool) bool { return l.sameRole(at) })
 	}
 	return managed, err
+}
+
+func (l placedLink) sameRole(other placedLink) bool {
+	return l.in == other.in && l.kind == other.kind && l.holder == other.holder
 }
 
 // checkNarrows rejects the loss of a rule that restricts what the principal's other policies allow.

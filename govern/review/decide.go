@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // forReviewer returns the open review of a request, if the caller is one of its reviewers.
@@ -109,12 +110,13 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.A
 	if err := e.checkRemovals(g, removed); err != nil {
 		return nil, err
 	}
-	if err := g.Remove(ctx, call, s.Managers, removed); err != nil {
+	withdrawals, err := g.Remove(ctx, call, s.Managers, removed)
+	if err != nil {
 		return nil, err
 	}
 	r.State, r.SignedOffBy, r.SignedOff = signedOff, twoperson.Of(caller).Name, timestamppb.New(e.now)
 	call.Audit("removed", fmt.Sprint(r.Removed))
-	e.auditRemovals()
+	e.auditRemovals(withdrawals)
 	return e.describe(), cmp.Or(e.save(), s.announce(e, "review.signed_off"))
 }
 
@@ -211,14 +213,22 @@ func (e *entry) checkReplaced(current []*effective.Assignment, removed map[strin
 }
 
 // auditRemovals writes an event for each, because the sign-off's own record names no role or group.
-func (e *entry) auditRemovals() {
+func (e *entry) auditRemovals(withdrawals map[string]effective.Withdrawal) {
 	for _, g := range e.grants {
-		if g.Decision == remove {
-			e.tx.Audit("access/removed",
-				audit.Field{Name: "review", Value: e.Review.Id}, audit.Field{Name: "holder", Value: g.Identity},
-				audit.Field{Name: "through", Value: g.Through}, audit.Field{Name: "policies", Value: strings.Join(g.Policies, ",")},
-			)
+		if g.Decision != remove {
+			continue
 		}
+		fields := []audit.Field{
+			{Name: "review", Value: e.Review.Id}, {Name: "holder", Value: g.Identity}, {Name: "through", Value: g.Through}, {Name: "policies", Value: strings.Join(g.Policies, ",")},
+		}
+		w := withdrawals[g.Id]
+		if w.Namespace != "" {
+			fields = append(fields, audit.Field{Name: "namespace", Value: w.Namespace})
+		}
+		if len(w.Requests) > 0 {
+			fields = append(fields, audit.Field{Name: withdrawal.Field, Value: strings.Join(w.Requests, "\n")})
+		}
+		e.tx.Audit("access/removed", fields...)
 	}
 }
 

@@ -3,7 +3,6 @@ package review
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -72,10 +71,7 @@ func (e *entry) noteScope(g *effective.Graph) error {
 		return fault.New(fault.Invalid, "no secret has this owner; see 'conclave inventory'")
 	}
 	gaps, err := readers.Gaps(e.tx.View, e.now, time.Time{})
-	e.Review.NotCovered = slices.Concat(g.NotCovered, gaps, []string{
-		fmt.Sprintf("The last read covers 90 days and %d readers of each secret, but not writes, key operations or dynamic credentials.", readers.Most),
-		"An app identity with --previews can also change previews; see 'conclave app identity list --help'.",
-	})
+	e.Review.NotCovered = slices.DeleteFunc(slices.Concat(g.NotCovered, gaps), func(gap string) bool { return gap == effective.BatchTokens }) // the manual says so
 	return err
 }
 

@@ -33,6 +33,21 @@ const (
 	Rotated     = "sys/rotation/promoted"
 )
 
+// Repeatable is the audit field of a Compromised event whose request has a line for the mark.
+const Repeatable = "repeatable"
+
+// LeakPath returns the path of the request that marks variables of OWNER/NAME/ENVIRONMENT.
+func LeakPath(app string) string { return "sys/variables/" + app + "/leaked" }
+
+// AppOfLeak is the inverse of LeakPath. It returns "" for another path.
+func AppOfLeak(path string) string {
+	app := strings.TrimSuffix(strings.TrimPrefix(path, "sys/variables/"), "/leaked")
+	if strings.Count(app, "/") != 2 || LeakPath(app) != path {
+		return ""
+	}
+	return app
+}
+
 // MaxChanges is how many changes one request to replay lost writes can have.
 const MaxChanges = 200
 

@@ -23,6 +23,7 @@ func (s *Store) RemoveReviewed(ctx context.Context, call *engine.Call, role stri
 	case err != nil || edited:
 		return false, err
 	case len(access.Difference(policiesOf(a), policies)) == 0:
+		call.RepeatAs(engine.Delete, "/sys/apps/"+idOf(a)+"/identities/"+IdentityID(a))
 		return true, cmp.Or(r.revokeCredentials(a), r.saveWithout(a))
 	case slices.Contains(policies, policyName(a)), a.Identity == serviceToken:
 		return false, nil

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -204,6 +205,7 @@ func (s *Store) rotate(ctx context.Context, call *engine.Call, in *conclavev1.Ro
 			return nil, err
 		}
 		call.DescribeChange("marked %s as compromised", t.Path)
+		call.Narrate("marked %s as leaked", journal.Title(t.Name))
 		if t.KeepsSessions() {
 			call.Warn("%s", inventory.SessionsRemain)
 		}

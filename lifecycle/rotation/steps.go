@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
@@ -407,6 +408,9 @@ func (t *secretTx) makeCurrent(step string) error {
 	}
 	promoted, err := t.find(t.tx, t.now, t.Path)
 	if err != nil {
+		return err
+	}
+	if err := inventory.JournalLeaks(t.tx, t.now, t.Item, promoted.Item, "rotation"); err != nil {
 		return err
 	}
 	t.r.Abandoned = false

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -37,8 +37,11 @@ func (s *Store) activity(ctx context.Context, call *engine.Call, in *conclavev1.
 		return nil, err
 	}
 	since := call.Now.Add(-time.Duration(min(cmp.Or(in.SinceSeconds, 7*86400), uint64(journal.Retention/time.Second))) * time.Second)
-	out := &conclavev1.TeamActivity{NotCovered: []string{"Reads, deletions, leak marks before 0.7.0, approvals and their requirements, environments in which you have no role, versions that are no longer kept, and changes before 0.6.0."}}
-	if err := cmp.Or(r.noteLoss(out, since), r.addEntries(out, t, since), r.addVersions(out, t, since, int(in.Limit))); err != nil {
+	out := new(conclavev1.TeamActivity)
+	if slices.ContainsFunc(t.Environments, func(e string) bool { return r.isHidden(t, e) }) {
+		out.NotCovered = []string{"The environments in which you have no role for all services."}
+	}
+	if err := cmp.Or(r.noteLoss(out, since), r.addEntries(out, t, since), r.addExpirations(out, t, since), r.addVersions(out, t, since, int(in.Limit))); err != nil {
 		return nil, err
 	}
 	slices.Reverse(out.Changes)
@@ -49,11 +52,10 @@ func (s *Store) activity(ctx context.Context, call *engine.Call, in *conclavev1.
 	return out, nil
 }
 
-// noteLoss says if the period has a restore or failover. Only the records of readers have its time
-// by the cluster's clock, and they keep it for 90 days.
+// noteLoss says if the period has a restore or failover.
 func (r *request) noteLoss(out *conclavev1.TeamActivity, since time.Time) error {
-	noticed, err := readers.LastLoss(r.tx.Root(), r.call.Now)
-	if loss := hold.LastLoss(r.tx.View.State()); loss != nil && max(noticed, loss.Until.GetSeconds()) >= since.Unix() {
+	loss, err := readers.LostSince(r.tx.Root(), r.call.Now, since)
+	if loss != nil {
 		out.NotCovered = append(out.NotCovered, "Changes that a restore or failover has lost, most recently those "+hold.Period(loss)+". A replayed change has the time and the author of the replay.")
 	}
 	return err
@@ -63,15 +65,51 @@ func (r *request) mayDescribe(t *team, name, environment string) bool {
 	return r.by.ACL.Capabilities(r.from+t.Mount+"/metadata/"+name, r.call.Now, environment)&policy.Read != 0
 }
 
-// addEntries needs a role for all services, in each environment of an entry.
-func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.Time) error {
-	isHidden := func(environment string) bool {
-		return !r.mayDescribe(t, t.name+"/+/"+environment+"/config", environment)
+// isHidden reports whether the caller lacks a role for all services in an environment.
+func (r *request) isHidden(t *team, environment string) bool {
+	return !r.mayDescribe(t, t.name+"/+/"+environment+"/config", environment)
+}
+
+// sentenceOf also covers the entries of earlier releases, which have no sentence, or the
+// description of a route.
+func sentenceOf(e *journal.Entry, isOfMember bool) string {
+	isOfRoute := strings.HasPrefix(e.Sentence, "changed access in ") || strings.HasPrefix(e.Sentence, "changed a control in ")
+	switch {
+	case e.Sentence != "" && !isOfRoute:
+		return e.Sentence
+	case isOfMember:
+		return "changed the roles of " + e.Object
 	}
-	for _, x := range []struct{ kind, class, subject string }{
-		{journal.Membership, journal.Membership, "members"},
-		{journal.OfTeam(journal.Access, t.name), journal.Access, "access"},
-		{journal.OfTeam(journal.Control, t.name), journal.Control, "controls"},
+	return "changed " + journal.Subject(e)
+}
+
+// addExpirations reads the expired roles, which stay until somebody removes or extends them.
+func (r *request) addExpirations(out *conclavev1.TeamActivity, t *team, since time.Time) error {
+	for _, x := range t.roles(t.Environments...) {
+		if !x.Expired(r.call.Now) || x.Expires < since.Unix() || r.isHidden(t, x.environment) {
+			continue
+		}
+		members, err := r.membersOf(x)
+		if err != nil {
+			return err
+		}
+		for _, m := range members {
+			out.Changes = append(out.Changes, &conclavev1.TeamChange{
+				Time: &timestamppb.Timestamp{Seconds: x.Expires}, By: m.name, Object: m.name, Detail: "expired " + teams.RoleName(t.name, x.environment, x.level) + x.Suffix(),
+				Sentence: new("lost the " + x.level + " role in " + x.environment + teams.Limits{Service: x.Service}.Suffix() + ", which expired"),
+			})
+		}
+	}
+	return nil
+}
+
+// addEntries needs all environments of an entry to be visible.
+func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.Time) error {
+	isHidden := func(environment string) bool { return r.isHidden(t, environment) }
+	for _, x := range []struct{ kind, subject string }{
+		{journal.Membership, "members"},
+		{journal.OfTeam(journal.Access, t.name), "access"},
+		{journal.OfTeam(journal.Control, t.name), "schedules and leaks"},
 	} {
 		entries, err := journal.Since(r.tx.View, x.kind, since)
 		if err != nil {
@@ -89,7 +127,7 @@ func (r *request) addEntries(out *conclavev1.TeamActivity, t *team, since time.T
 				end := r.Apps.EndOfToken(r.tx.View, r.call.Now, e.Detail)
 				out.Changes = append(out.Changes, &conclavev1.TeamChange{
 					Time: &timestamppb.Timestamp{Seconds: e.Time}, By: e.By, Object: e.Object, Detail: e.Detail + end,
-					Sentence: new(cmp.Or(e.Sentence, journal.Describe(x.class, e)) + end),
+					Sentence: new(sentenceOf(e, x.kind == journal.Membership) + end),
 				})
 			}
 		}
@@ -112,7 +150,7 @@ func (r *request) addVersions(out *conclavev1.TeamActivity, t *team, since time.
 		all = append(all, written{record[len(m.Prefix):], x.Environment, r.tx.View.RevisionOf(record)})
 	}
 	slices.SortFunc(all, func(a, b written) int { return cmp.Compare(b.revision, a.revision) })
-	opened := 0
+	opened, pruned := 0, []string{}
 	for _, x := range all {
 		place := reference.Place{Mount: t.Mount, Path: x.name}
 		if !r.mayDescribe(t, x.name, x.environment) {
@@ -125,6 +163,9 @@ func (r *request) addVersions(out *conclavev1.TeamActivity, t *team, since time.
 		versions, err := q.Versions(place)
 		if err != nil {
 			return err
+		}
+		if len(versions) > 0 && versions[0].Version > 1 && !versions[0].Created.AsTime().Before(since) {
+			pruned = append(pruned, journal.Title(x.name))
 		}
 		versions = slices.DeleteFunc(versions, func(v *conclavev1.Version) bool { return v.Created.AsTime().Before(since) })
 		app, logged := variables.AppOf(r.tx.View, place), map[uint32]*conclavev1.VariableChanges{}
@@ -141,31 +182,23 @@ func (r *request) addVersions(out *conclavev1.TeamActivity, t *team, since time.
 			out.Changes = append(out.Changes, change)
 		}
 	}
+	if len(pruned) > 0 {
+		out.NotCovered = append(out.NotCovered, "Older versions, which are no longer kept, of "+firstOf(pruned)+".")
+	}
 	return nil
 }
 
 // describeVersion returns the sentence for a version of a team's secret. App is empty unless the
 // secret has its variables, and changes are nil unless the caller may know them.
 func describeVersion(name, app string, changes *conclavev1.VariableChanges) string {
-	parts := strings.Split(name, "/")
-	if len(parts) < 4 {
-		return "changed the secret " + path.Base(name)
-	}
-	where := parts[0] + "/" + parts[1] + " (" + parts[2] + ")"
-	switch {
-	case len(parts) == 5 && parts[3] == reference.Previews:
-		return "changed the preview " + parts[4] + " of " + where
-	case app == "":
-		return "changed the secret " + path.Base(name) + " of " + where
+	where := journal.Title(name)
+	if app == "" {
+		return "changed " + where
 	}
 	var done []string
 	add := func(verb string, names []string) {
-		const most = 3
-		if len(names) > most {
-			names = append(slices.Clone(names[:most]), fmt.Sprint(len(names)-most, " more"))
-		}
 		if len(names) > 0 {
-			done = append(done, verb+" "+strings.Join(names, ", "))
+			done = append(done, verb+" "+firstOf(names))
 		}
 	}
 	added := changes.GetAdded()
@@ -174,4 +207,13 @@ func describeVersion(name, app string, changes *conclavev1.VariableChanges) stri
 	add("changed", changes.GetChanged())
 	add("removed", changes.GetRemoved())
 	return cmp.Or(strings.Join(done, " and "), "saved the variables") + " in " + where
+}
+
+// firstOf lists some names, and counts the rest.
+func firstOf(names []string) string {
+	const most = 3
+	if len(names) > most {
+		names = append(slices.Clone(names[:most]), fmt.Sprint(len(names)-most, " more"))
+	}
+	return strings.Join(names, ", ")
 }

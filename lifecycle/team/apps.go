@@ -27,10 +27,10 @@ func (p *report) includes(who string) bool {
 }
 
 // describeIdentity names an identity, and says how to revoke its credentials.
-func describeIdentity(a *conclavev1.App) (name, next string) {
+func describeIdentity(a *conclavev1.App) (string, remedy) {
 	service, id := a.Owner+"/"+a.Name, app.IdentityID(a)
 	return fmt.Sprintf("%s (%s), identity %s", service, a.Environment, id),
-		"replace the identity, and run '" + advice.For(service, a.Environment, "").Command("app identity remove") + " --id " + advice.Quote(id) + "'"
+		remedy{first: "replace the identity", command: advice.For(service, a.Environment, "").Command("app identity remove") + " --id " + advice.Quote(id)}
 }
 
 // noteAppCredentials lists the workloads and SecretIDs of the identities that the member
@@ -72,9 +72,10 @@ func (p *report) noteAdminWorkload(a *conclavev1.App) {
 }
 
 func (p *report) noteIdentity(a *conclavev1.App) error {
-	name, advice := describeIdentity(a)
+	name, removal := describeIdentity(a)
 	if a.Subject != "" {
-		p.remain("login", "the workload %s of %s, which the member could choose; if they control it, %s", a.Subject, name, advice)
+		ifControlled := remedy{first: "if they control it, " + removal.first, command: removal.command}
+		p.remainUntil(ifControlled, "login", "the workload %s of %s, which the member could choose", a.Subject, name)
 	}
 	m := p.mounted[mount.Auth+a.AuthPath]
 	if m == nil || m.Engine.Auth.Roles == nil || m.Engine.Auth.Roles.Proofs == nil || p.tx.View.Index(m.Prefix+m.Engine.Auth.Roles.Prefix+a.Role) == nil {
@@ -82,7 +83,7 @@ func (p *report) noteIdentity(a *conclavev1.App) error {
 	}
 	proofs, err := m.Engine.Auth.Roles.Proofs(p.unguarded().Below(m.Prefix), m.Engine.Auth.Roles.Prefix+a.Role)
 	if len(proofs) > 0 {
-		p.remain("secret-id", "SecretIDs of %s, which the member could issue: %d; %s", name, len(proofs), advice)
+		p.remainUntil(removal, "secret-id", "SecretIDs of %s, which the member could issue: %d", name, len(proofs))
 	}
 	return err
 }

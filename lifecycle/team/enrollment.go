@@ -30,9 +30,9 @@ func (p *report) revokeEnrollmentTokens() error {
 	return nil
 }
 
-// revokeUnused reports false if the transaction has no more room.
+// revokeUnused reports false if the token stays, as when the transaction has no more room.
 func (p *report) revokeUnused(c *reach.Credential) bool {
-	if p.RevokedEnrollmentTokens >= maxRevoked {
+	if p.RevokedEnrollmentTokens >= maxRevoked || p.keepsRoles {
 		return false
 	}
 	p.tx.Delete(c.Record)
@@ -50,14 +50,14 @@ func (p *report) endEnrollmentToken(c *reach.Credential) error {
 	} else if reaches, err := p.reachesWith(c); !reaches || c.Relation == reach.Suspected {
 		return err
 	}
-	p.remain("token", "an enrollment token by %s; an operator can run '%s'", c.CreatedBy, c.Revocation)
+	p.remainUntil(p.byOperator(c.Revocation), "token", "an enrollment token by %s", c.CreatedBy)
 	return nil
 }
 
 // losesAdmin reports whether the request removes a person's whole role, or an admin role in an
 // environment. A removal that finds no role fails, so its dry run revokes nothing either.
 func (p *report) losesAdmin(environment string) bool {
-	return slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool {
+	return slices.Contains(p.scope, environment) && slices.ContainsFunc(p.Roles, func(x *conclavev1.TeamMember) bool {
 		return p.member.entity != nil && !limitsOf(x).Limited() || x.PreviousRole == teams.Admin && x.Environment == environment
 	})
 }
@@ -74,14 +74,14 @@ func (p *report) endCreatedInvitation(c *reach.Credential) error {
 	}
 	isInScope := func(name string) bool {
 		role, _ := teams.RoleOf(p.tx.View, name)
-		return slices.Contains(p.scope, role.Environment) && p.losesAdmin(role.Environment)
+		return p.losesAdmin(role.Environment)
 	}
 	isOfTeam := p.team != nil && invitee != nil && p.isOnlyForTeam(c, invitee.AllPolicies())
 	if isOfTeam && slices.ContainsFunc(invitee.AllPolicies(), isInScope) && p.revokeUnused(c) {
 		p.call.Warn("This revokes the unused invitation of %s, which %s has seen. To invite them again, first remove them from the team", c.Name, c.CreatedBy)
 		return nil
 	}
-	p.remain("token", "an unused invitation for %s, which %s has seen, and which gives that account to anyone who has it; an operator can run '%s'", c.Name, c.CreatedBy, c.Revocation)
+	p.remainUntil(p.byOperator(c.Revocation), "token", "an unused invitation for %s, which %s has seen, and which gives that account to anyone who has it", c.Name, c.CreatedBy)
 	return nil
 }
 
@@ -96,6 +96,6 @@ func (p *report) isOnlyForTeam(c *reach.Credential, policies []string) bool {
 func (p *report) endOwnInvitation(c *reach.Credential) {
 	keepsRole := slices.ContainsFunc(p.Remains, func(x *conclavev1.RemainingAccess) bool { return x.Kind == "role" })
 	if keepsRole || !p.isOnlyForTeam(c, p.policiesOf(p.member)) || !p.revokeUnused(c) {
-		p.remain("token", "an unused invitation by %s, which gives the person's account to anyone who has it; an operator can run '%s'", c.CreatedBy, c.Revocation)
+		p.remainUntil(p.byOperator(c.Revocation), "token", "an unused invitation by %s, which gives the person's account to anyone who has it", c.CreatedBy)
 	}
 }

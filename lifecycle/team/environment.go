@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -63,7 +64,7 @@ func (s *Store) addEnvironment(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	if secrets, apps, others := r.claimed(t, in.Environment); len(secrets)+apps+others > 0 {
-		return nil, fault.New(fault.Precondition, "the name %s covers existing secrets, apps or roles; choose another, or have an operator run 'conclave team create %s --env %[1]s --admin NAME'", in.Environment, t.name)
+		return nil, fault.New(fault.Precondition, "the name %s covers existing secrets, apps or roles; choose another, or have an operator run '%s'", in.Environment, creationOf(t, in.Environment, admins))
 	}
 	for _, x := range t.roles(in.Environment) {
 		if _, err := r.writeRole(t, x, false); err != nil {
@@ -88,6 +89,18 @@ func (s *Store) addEnvironment(ctx context.Context, call *engine.Call, in *concl
 		err = cmp.Or(err, s.Apps.CreateInNewEnvironment(ctx, call, service+"/"+in.Environment, t.Mount))
 	}
 	return out, cmp.Or(err, r.saveEnvironments(t, out))
+}
+
+// creationOf returns the operator's command that adds an environment. It names the admins of all
+// others, who could no longer add services without a role in it.
+func creationOf(t *team, environment string, admins []*member) string {
+	command := advice.Command("team create %s --env %s", t.name, environment)
+	for _, m := range admins {
+		if m.entity != nil {
+			command += " --admin " + advice.Quote(m.name)
+		}
+	}
+	return command
 }
 
 func (r *request) saveEnvironments(t *team, change *conclavev1.TeamEnvironmentChange) error {
@@ -204,7 +217,8 @@ func (s *Store) removeEnvironment(ctx context.Context, call *engine.Call, in *co
 	case in.KeepSecrets && r.permitRoles(t) != nil:
 		return nil, denied("only an operator can remove an environment and keep its secrets")
 	case len(secrets) > 0 && !in.KeepSecrets && !in.DryRun:
-		return nil, fault.New(fault.Precondition, "%s still has secrets (%d), such as %s/%s; to destroy them, run 'conclave team env remove %s %[1]s --purge'", in.Environment, len(secrets), t.Mount, secrets[0], t.name)
+		return nil, fault.New(fault.Precondition, "%s still has secrets (%d), such as %s; to destroy them, run '%s'",
+			in.Environment, len(secrets), journal.Title(secrets[0]), advice.Command("team env remove %s %s --purge", t.name, in.Environment))
 	case others > 0:
 		call.Warn("The engine roles or scan sources that are named after %s remain (%d); ask an operator to delete them", in.Environment, others)
 	}
@@ -225,7 +239,7 @@ func (s *Store) removeEnvironment(ctx context.Context, call *engine.Call, in *co
 	}
 	t.Environments = slices.DeleteFunc(t.Environments, func(e string) bool { return e == in.Environment })
 	// A later environment of the same name must inherit nothing.
-	removed := &report{request: r, team: t, scope: []string{in.Environment}}
+	removed := &report{request: r, team: t, covered: []string{in.Environment}}
 	r.Sharing.Revoke(r.tx, removed.coversSecret)
 	err = cmp.Or(r.saveEnvironments(t, out), r.revokeMembersLeases(t, in.Environment), r.cancelProposals(func(app, _ string) bool { return removed.coversApp(app) }))
 	for _, service := range out.Services {

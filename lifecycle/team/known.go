@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -14,10 +15,13 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv/class"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/codec"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -42,7 +46,9 @@ func (p *report) noteKnown() error {
 	if err != nil {
 		return err
 	}
-	p.omit(found.Gaps...)
+	for _, gap := range found.Gaps {
+		p.omit(p.inTeamWords(gap))
+	}
 	byPath := map[string][]variables.Known{}
 	for _, k := range found.Known {
 		if (p.coversSecret(k.Path) || p.coversSecret(k.From)) && p.isReplaceable(q, k) {
@@ -59,6 +65,19 @@ func (p *report) noteKnown() error {
 		}
 	}
 	return nil
+}
+
+// configPath matches the paths that can be those of an environment's variables.
+var configPath = lazyregexp.New(`[\w./-]+/config\b[^ ,.]*`)
+
+// inTeamWords names the environments in a gap as the team knows them.
+func (p *report) inTeamWords(gap string) string {
+	return configPath.ReplaceAllStringFunc(gap, func(secret string) string {
+		if _, name := p.Mounts.Of(p.tx.View, secret); p.team != nil && p.coversSecret(secret) && serviceOf(name) != "" {
+			return journal.Title(name)
+		}
+		return secret
+	})
 }
 
 // subject selects the person's reads and writes, and the reads of what they have created. Most
@@ -144,36 +163,73 @@ func serviceOf(name string) string {
 func (p *report) listKnown(q *variables.Query, all []variables.Known) error {
 	place, record := p.placeOf(all[0].Path)
 	row := &conclavev1.KnownSecret{Path: all[0].Path, Service: serviceOf(place.Path), Environment: p.tx.View.Index(record).Environment}
-	certainties, isSetting := map[string]readers.Certainty{}, map[string]bool{}
+	row.Scheduled = p.tx.View.Index(state.SchedulesPrefix+record) != nil
+	certainties, isCredential, isReference := map[string]readers.Certainty{}, map[string]bool{}, map[string]bool{}
 	for _, k := range all {
-		certainties[k.Field], isSetting[k.Field] = max(certainties[k.Field], k.Certainty), isSetting[k.Field] || k.IsSetting
+		certainties[k.Field], isCredential[k.Field] = max(certainties[k.Field], k.Certainty), isCredential[k.Field] || !k.IsSetting
 		if k.Last.After(row.LastRead.AsTime()) {
 			row.LastRead = timestamppb.New(k.Last)
 		}
 	}
-	var settings []string
+	if s, err := q.Open(place, 0); err == nil { // otherwise no field is named
+		for _, r := range s.References {
+			isReference[r.Name] = true
+		}
+	}
 	for _, field := range slices.Sorted(maps.Keys(certainties)) {
 		row.Fields, row.Uncertain = append(row.Fields, field), row.Uncertain || certainties[field] != readers.Certain
-		if isSetting[field] {
-			settings = append(settings, field)
+		if !isCredential[field] && !isReference[field] { // the text of a reference can contain a password
+			row.Settings = append(row.Settings, field)
 		}
 	}
 	if certainties[""] != readers.No {
-		row.Fields = nil
-	}
-	if len(settings) > 0 && row.Service != "" {
-		p.omit(fmt.Sprintf("Copies of these settings of %s, which usually need no replacement: %s.", row.Path, strings.Join(settings, ", ")))
+		row.Fields, row.Settings = nil, nil
 	}
 	p.Read = append(p.Read, row)
 	dependents, hidden, err := q.Dependents(place, "")
 	if hidden > 0 {
 		p.omit("References in services that you cannot see.")
 	}
+	var rotation string
 	for _, d := range dependents {
 		if len(row.Fields) == 0 || slices.Contains(row.Fields, d.Field) {
 			row.UsedBy = append(row.UsedBy, fmt.Sprintf("%s (%s) %s", d.Service, d.Environment, d.Variable))
+			if row.Scheduled && rotation == "" && d.Service+"/"+d.Environment == path.Dir(place.Path) {
+				rotation = advice.For(d.Service, d.Environment, "").Command("env rotate %s", d.Variable)
+			}
 		}
 	}
 	row.UsedBy = access.Sorted(row.UsedBy)
+	switch {
+	case !p.coversSecret(row.Path) || slices.Contains(p.kept, row.Environment):
+	case rotation != "":
+		row.Commands = []string{rotation}
+	default:
+		row.Commands = replacements(row, place, isReference)
+	}
 	return err
+}
+
+// replacements returns the commands that give the credentials of a secret new values. Most prompt
+// for the value.
+func replacements(row *conclavev1.KnownSecret, place reference.Place, isReference map[string]bool) (all []string) {
+	if place.Static {
+		return []string{advice.Command("rotation now %s", row.Path)}
+	}
+	scope, parts := advice.For(row.Service, row.Environment, ""), strings.Split(place.Path, "/")
+	isPreview := len(parts) == 5 && parts[3] == reference.Previews
+	if isPreview {
+		scope = advice.For(parts[0]+"/"+parts[1], parts[2], parts[4])
+	}
+	for _, field := range access.Difference(row.Fields, row.Settings) {
+		switch {
+		case !isPreview && (row.Service == "" || row.Environment == ""):
+			all = append(all, advice.Command("kv patch %s %s", row.Path, field))
+		case isReference[field]:
+			all = append(all, scope.Command("env set %s --ref", field))
+		default:
+			all = append(all, scope.Command("env set %s", field))
+		}
+	}
+	return all
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -202,6 +203,9 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 	if in.Above != "" && in.Above != teams.Viewer && in.Above != teams.Developer {
 		return nil, invalid("above must be viewer or developer")
 	}
+	if in.KeepRoles && !in.DryRun {
+		return nil, invalid("keep_roles requires dry_run")
+	}
 	environments, err := r.environments(t, in)
 	if err != nil {
 		return nil, err
@@ -211,11 +215,15 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 		return nil, err
 	}
 	p, service := r.newReport(m, t, environments), strings.TrimPrefix(in.Service, t.name+"/")
+	p.keepsRoles, p.covered = in.KeepRoles, slices.DeleteFunc(slices.Clone(t.Environments), func(e string) bool {
+		return !slices.Contains(environments, e) && !r.mayWrite(policy.Update, routeOf(t.name, e, "remove"), "member")
+	})
 	if err := p.flushReaders(); err != nil {
 		return nil, err
 	}
 	for _, x := range t.roles(environments...) {
-		if r.has(m, x) && rank(x.level) > rank(in.Above) && x.selectedBy(service) {
+		isSelected := !in.KeepRoles && rank(x.level) > rank(in.Above) && x.selectedBy(service)
+		if isSelected && r.has(m, x) {
 			if err := cmp.Or(r.permitChange(x), p.removeRole(t, x)); err != nil {
 				return nil, err
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -84,7 +85,7 @@ func (p *report) noteLogins() error {
 	}
 	for _, l := range logins {
 		if identity.HasUser(p.tx.View, l.Mount, l.Name) {
-			p.remain("login", "the user %s, who cannot log in; run 'conclave delete auth/%s/%s'", l, l.Path, p.recordOf(l))
+			p.remainUntil(remedy{command: advice.Command("delete %s", "auth/"+l.Path+"/"+p.recordOf(l))}, "login", "the user %s, who cannot log in", l)
 		} else if !l.Engine.Auth.UserNames {
 			p.remain("login", "the account %s, which cannot log in here; disable it at the provider", l)
 		}
@@ -101,18 +102,20 @@ func (p *report) noteLogins() error {
 // noteNamesakes lists the enabled people who have a name. They can be other people, so
 // they are never disabled automatically.
 func (p *report) noteNamesakes(name string) error {
-	const advice = "%s is not disabled; if that is the same person, run 'conclave access offboard %[1]s'"
+	note := func(other string) {
+		p.remainUntil(remedy{first: "check that this is the same person", command: advice.Command("access offboard %s", other)}, "login", "%s is not disabled", other)
+	}
 	all, err := p.People.Find(p.tx, p.call.Now, name)
 	possible, _, _ := p.candidates(name) // an invalid name has none
 	for _, l := range possible {
 		isKnown := slices.ContainsFunc(all, func(m *people.Match) bool { return m.HasLogin(l.String()) })
 		if l.Engine.Auth.DirectoryNames && name != "entity_"+p.member.id && !isKnown {
-			p.remain("login", advice, l)
+			note(l.String())
 		}
 	}
 	for _, m := range all {
 		if m.ID != p.member.id && m.Enabled() && !m.IsBareCertificate() { // noteCredentials lists bare certificates
-			p.remain("login", advice, p.People.Display(p.tx, p.call.Now, m))
+			note(p.People.Display(p.tx, p.call.Now, m))
 		}
 	}
 	return err

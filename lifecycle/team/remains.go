@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/reach"
 )
 
@@ -44,8 +46,8 @@ func (p *report) noteCredentials() error {
 		var err error
 		switch identity := p.administeredApps[c.App]; {
 		case c.Kind == reach.Certificate && identity != nil:
-			name, advice := describeIdentity(identity)
-			p.remain("server", "the server %s (certificate %s) of %s, which the member could enroll; %s", c.Host, c.ID, name, advice)
+			name, removal := describeIdentity(identity)
+			p.remainUntil(removal, "server", "the server %s (certificate %s) of %s, which the member could enroll", c.Host, c.ID, name)
 		case p.member.entity == nil:
 		case c.Relation == reach.Held:
 			err = p.noteHeld(c)
@@ -60,15 +62,15 @@ func (p *report) noteCredentials() error {
 }
 
 func (p *report) noteHeld(c *reach.Credential) error {
-	const offboard = "an operator can run 'conclave access offboard %s'"
+	offboard := p.byOperator(advice.Command("access offboard %s", p.Name))
 	switch {
 	case p.team == nil, c.Kind == reach.Token: // offboarding has disabled the entity, and notePolicies covers tokens
 	case c.Invitee != nil && c.HasFullAccess:
-		p.remain("token", "an invitation as an operator, which gives full access; "+offboard, p.Name)
+		p.remainUntil(offboard, "token", "an invitation as an operator, which gives full access")
 	case c.Invitee != nil:
 		p.endOwnInvitation(c)
 	case c.HasFullAccess:
-		p.remain("certificate", "full access through an operator certificate; "+offboard, p.Name)
+		p.remainUntil(offboard, "certificate", "full access through an operator certificate")
 	default:
 		return p.noteOfOthers(c)
 	}
@@ -80,17 +82,36 @@ func (p *report) noteOfOthers(c *reach.Credential) error {
 	if reaches, err := p.reachesWith(c); !reaches {
 		return err
 	}
-	switch name := cmp.Or(c.Name, "without a name"); {
+	name, origin, revocation := cmp.Or(c.Name, "without a name"), p.originOf(c), p.byOperator(c.Revocation)
+	switch {
 	case c.Kind == reach.Certificate && p.team == nil:
-		p.remain("server", "the certificate %s, which the person created or is named in; run '%s'", name, c.Revocation)
-	case c.Kind == reach.Certificate:
-		p.remain("certificate", "the certificate %s, which the person has, created or is named in; run '%s'", name, c.Revocation)
+		p.remainUntil(revocation, "server", "the certificate %s, %s", name, origin)
 	case c.Kind == reach.Token && c.App != "":
-		p.remain("token", "the service token %s of %s (%s), which the person created; replace it on its platform, and run '%s'", name, path.Dir(c.App), path.Base(c.App), c.Revocation)
+		revocation.first, revocation.needsOperator = "replace it on its platform", revocation.needsOperator && !p.coversApp(c.App)
+		p.remainUntil(revocation, "token", "the service token %s of %s (%s), %s", name, path.Dir(c.App), path.Base(c.App), origin)
 	default:
-		p.remain(string(c.Kind), "the %s %s, which the person created; an operator can run '%s'", c.Kind, name, c.Revocation)
+		p.remainUntil(revocation, string(c.Kind), "the %s %s, %s", c.Kind, name, origin)
 	}
 	return nil
+}
+
+// originOf says why a credential is listed. Its last creator has made it, with access from the
+// earlier ones.
+func (p *report) originOf(c *reach.Credential) string {
+	switch c.Relation {
+	case reach.Held:
+		return "which the person has"
+	case reach.Suspected:
+		return "which has the person's name"
+	}
+	maker := c.Creators[len(c.Creators)-1]
+	switch id, isEntity := strings.CutPrefix(maker, access.EntityIdentity); {
+	case p.includes(maker):
+		return "which the person created"
+	case isEntity:
+		return "which " + p.People.NameByID(p.unguarded(), p.call.Now, id) + " created, who got their login from the person"
+	}
+	return "which was created with a credential from the person"
 }
 
 // reachesWith reports whether a credential matters to the report.

@@ -10,8 +10,11 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/identity"
+	"github.com/conclave-secrets/conclave/core/iam/people"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/lifecycle/reach"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync"
@@ -23,9 +26,14 @@ type report struct {
 	*request
 	*conclavev1.MemberReport
 	member *member
-	// team and scope, its environments, limit the report. Offboarding has neither.
-	team  *team
-	scope []string
+	// scope are the environments of the team in which the request changes roles, and covered those
+	// that the report is about. Offboarding has no team.
+	team           *team
+	scope, covered []string
+	// keepsRoles makes the report say how things are, and not how a removal would leave them.
+	keepsRoles bool
+	// kept are the environments in which the member still has a role without limits.
+	kept []string
 	// people are the entity IDs of the person or of the group's members, including merged ones.
 	people []string
 	// stale are the places in which the member has lost a role that a configuration has declared.
@@ -38,7 +46,7 @@ type report struct {
 
 func (r *request) newReport(m *member, t *team, scope []string) *report {
 	p := &report{
-		request: r, MemberReport: &conclavev1.MemberReport{Name: m.name}, member: m, team: t, scope: scope, people: r.peopleOf(m),
+		request: r, MemberReport: &conclavev1.MemberReport{Name: m.name}, member: m, team: t, scope: scope, covered: scope, people: r.peopleOf(m),
 		administeredApps: map[string]*conclavev1.App{},
 	}
 	if m.entity != nil {
@@ -51,11 +59,39 @@ func (r *request) newReport(m *member, t *team, scope []string) *report {
 const maxListed = 2000
 
 func (p *report) remain(kind, format string, args ...any) {
-	detail := fmt.Sprintf(format, args...)
+	p.remainUntil(remedy{}, kind, format, args...)
+}
+
+// remedy is the command that removes some access.
+type remedy struct {
+	command string
+	// first completes "..., and run COMMAND". It can be empty.
+	first         string
+	needsOperator bool
+}
+
+// byOperator returns a remedy that no team role permits.
+func (p *report) byOperator(command string) remedy {
+	return remedy{command: command, needsOperator: p.team != nil && !p.isOperator(p.team.roles(p.team.Environments[0])[0])}
+}
+
+func (p *report) remainUntil(r remedy, kind, format string, args ...any) {
+	x := &conclavev1.RemainingAccess{Kind: kind, Summary: fmt.Sprintf(format, args...), Command: r.command, NeedsOperator: r.needsOperator}
+	run := "; run"
+	if r.first != "" {
+		x.Summary, run = x.Summary+"; "+r.first, ", and run"
+	}
+	if r.needsOperator {
+		run = "; an operator can run"
+	}
+	x.Detail = x.Summary
+	if r.command != "" {
+		x.Detail += run + " '" + r.command + "'"
+	}
 	if len(p.Remains) == maxListed {
 		p.omit("More access remains than the report can list.")
-	} else if !slices.ContainsFunc(p.Remains, func(x *conclavev1.RemainingAccess) bool { return x.Detail == detail }) {
-		p.Remains = append(p.Remains, &conclavev1.RemainingAccess{Kind: kind, Detail: detail})
+	} else if !slices.ContainsFunc(p.Remains, func(other *conclavev1.RemainingAccess) bool { return other.Detail == x.Detail }) {
+		p.Remains = append(p.Remains, x)
 	}
 }
 
@@ -80,7 +116,7 @@ func (p *report) audit() error {
 // coversApp takes OWNER/NAME/ENVIRONMENT.
 func (p *report) coversApp(id string) bool {
 	parts := strings.Split(id, "/")
-	return p.team == nil || len(parts) >= 3 && parts[0] == p.team.name && slices.Contains(p.scope, parts[2])
+	return p.team == nil || len(parts) >= 3 && parts[0] == p.team.name && slices.Contains(p.covered, parts[2])
 }
 
 func (p *report) coversSecret(path string) bool {
@@ -90,26 +126,30 @@ func (p *report) coversSecret(path string) bool {
 	}
 	name, environment := teams.Of(p.tx.View, m.Prefix+inside)
 	isOtherMount := m.IsKV() && path != p.team.Mount+"/"+inside
-	return name == p.team.name && !isOtherMount && slices.Contains(p.scope, environment)
+	return name == p.team.name && !isOtherMount && slices.Contains(p.covered, environment)
 }
 
-// complete adds what a removed member knows and can still use.
+// complete adds what a removed member knows and can still use. It notes only the gaps that this
+// report has; the manual lists what no report covers.
 func (p *report) complete() error {
-	if p.member.entity == nil {
-		p.omit("What the group's members read, created or keep. For one person, run 'conclave team remove " + p.team.name + " NAME --dry-run'.")
-		return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.noteSessions(p.scope))
+	if p.team != nil {
+		if others := access.Difference(p.team.Environments, p.covered); len(others) > 0 {
+			p.omit("The environments that you do not manage: " + strings.Join(others, ", ") + ".")
+		}
 	}
-	p.omit("Settings viewed in the console or a history, and values that the person got with another identity or through an app's identity, or wrote with a token that they created.",
-		"References, wrapped responses, webhooks, rotation policies and schedules, and script environments that the person set up, and app identities and credentials from when the app had no team. They keep working; review them in the audit log.",
-		"Values that the person revealed in a proposal without applying it; see variables_revealed in the audit log.")
-	if p.team == nil {
-		p.omit("Other namespaces, certificates of PKI and SSH engines, key shares, and passwords or other SecretIDs that the person issued. " +
-			"Run 'conclave audit search --by " + p.EntityId + "'.")
-	} else {
-		p.omit("Other teams, and groups or roles that the identity provider gives at a later login.")
+	if p.member.entity == nil {
+		p.omit("What the group's members read, created or keep. For one person, run '" + advice.Command("team remove %s NAME --dry-run", p.team.name) + "'.")
+		return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.noteSessions(p.covered))
+	}
+	isOfProvider := func(l people.Login) bool { return !l.Engine.Auth.UserNames }
+	if p.team != nil && slices.ContainsFunc(p.loginsOf(p.member.entity), isOfProvider) {
+		p.omit("Roles that the person gets through a group at a later login.")
+	}
+	if all, _ := p.tx.Root().Within(); p.team == nil && len(all) != 1 {
+		p.omit("Other namespaces. Repeat the command in each one in which the person has a login.")
 	}
 	p.noteStale()
-	return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.notePolicies(), p.noteKnown(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.scope))
+	return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.notePolicies(), p.noteKnown(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.covered))
 }
 
 // noteRoles lists the member's remaining roles in the team that are above a level.
@@ -122,6 +162,7 @@ func (p *report) noteRoles(above string) {
 		if rank(x.level) <= rank(above) || x.Expired(p.call.Now) {
 			continue
 		}
+		before := len(p.Remains)
 		if p.has(p.member, x) && !slices.ContainsFunc(p.Roles, func(c *conclavev1.TeamMember) bool { return c.Environment == x.environment && limitsOf(c) == x.Limits }) {
 			p.remain("role", "%s in %s", x.level, x.environment+x.Suffix())
 		}
@@ -130,6 +171,9 @@ func (p *report) noteRoles(above string) {
 			if first := m.Groups[0].ID; gives && first != x.Group {
 				p.remain("role", "%s in %s, through the group %s", x.level, x.environment+x.Suffix(), p.group(first).name)
 			}
+		}
+		if len(p.Remains) > before && !x.Limited() {
+			p.kept = append(p.kept, x.environment)
 		}
 	}
 }
@@ -183,7 +227,8 @@ func (p *report) noteShares() error {
 	shares, err := p.Sharing.Active(p.tx.View, p.call.Now)
 	for _, s := range shares {
 		if p.team != nil && p.member.is(s.Receiver) && p.coversSecret(s.Secret) {
-			p.remain("share", "a share by %s until %s; run 'conclave share delete %s --with %s'", s.Giver, span.Date(s.Expires), s.Secret, p.member.entity.Name)
+			p.remainUntil(remedy{command: advice.Command("share delete %s --with %s", s.Secret, p.Name)},
+				"share", "%s, through a share by %s until %s", journal.TitleOfPath(p.team.name, s.Secret), s.Giver, span.Date(s.Expires))
 		}
 	}
 	return err
@@ -201,7 +246,7 @@ func (p *report) noteSyncs() error {
 				continue
 			}
 		}
-		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see 'conclave sync show'", y.Name)
+		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see '%s'", y.Name, advice.Command("sync show %s", y.Name))
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // RemoveReviewed removes a person's role as "team remove" does, and reports whether the group is a
@@ -32,10 +33,20 @@ func (s *Store) RemoveReviewed(ctx context.Context, call *engine.Call, entityID,
 		return false, err
 	}
 	p := r.newReport(m, t, []string{roles[i].environment})
-	call.Warn("To list the secrets and app credentials that %s may still have, a team admin runs 'conclave team remove %s %[1]s --dry-run'", m.name, t.name)
+	call.Warn("To list the secrets and app credentials that %s may still have, a team admin runs '%s'", m.name, advice.Command("team remove %s %s --dry-run", t.name, m.name))
+	r.repeatRemovalOf(t, m, roles[i])
 	err = cmp.Or(p.removeRole(t, roles[i]), p.revokeEnrollmentTokens(), p.revokeLeases(), p.audit())
 	for _, x := range p.Remains {
 		call.Warn("Still valid: %s", x.Detail)
 	}
 	return true, err
+}
+
+// repeatRemovalOf records a request that selects a role, and as few others as it can.
+func (r *request) repeatRemovalOf(t *team, m *member, x role) {
+	above, service := map[string]string{teams.Developer: teams.Viewer, teams.Admin: teams.Developer}[x.level], ""
+	if x.Limited() {
+		service = cmp.Or(x.Service, allServices)
+	}
+	r.repeatRemoval(t, m, x.environment, above, service)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
@@ -51,6 +52,7 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 		return nil, err
 	}
 	out := &conclavev1.WriteTeamResponse{Created: t.Mount == ""}
+	formerAdmins, _ := r.adminsOfAll(t) // this command also repairs damaged roles
 	if out.AddedEnvironments, err = r.specify(t, in); err != nil {
 		return nil, err
 	}
@@ -75,6 +77,15 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 			return nil, err
 		}
 		out.Members, admins = append(out.Members, roles...), append(admins, m.name)
+	}
+	for _, m := range formerAdmins {
+		if len(out.AddedEnvironments) > 0 && !slices.Contains(admins, m.name) {
+			command := advice.Command("team add %s %s --role admin --env %s", t.name, m.name, strings.Join(out.AddedEnvironments, ","))
+			if m.entity == nil {
+				command += " --group"
+			}
+			call.Warn("%s is no longer an admin of all environments, and cannot add services or environments; to change that, run '%s'", m.name, command)
+		}
 	}
 	r.noteCovered(t, out)
 	call.AuditList("member_name", admins)
@@ -221,5 +232,5 @@ func (s *Store) delete(ctx context.Context, call *engine.Call, _ *conclavev1.Tea
 		}
 	}
 	r.tx.Delete(teams.Prefix + t.name)
-	return r.describe(t), cmp.Or(r.revokeMembersLeases(t, t.Environments...), r.journal(&journal.Entry{Team: t.name, Object: "all members", Detail: "deleted the team " + t.name}))
+	return r.describe(t), cmp.Or(r.revokeMembersLeases(t, t.Environments...), r.journal(&journal.Entry{Team: t.name, Object: "all members", Detail: "deleted the team " + t.name, Sentence: "deleted the team " + t.name}))
 }

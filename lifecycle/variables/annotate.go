@@ -45,7 +45,11 @@ func (s *Store) annotate(_ context.Context, call *engine.Call, in *conclavev1.An
 		return nil, err
 	}
 	call.Audit("variable_annotated", in.Variable)
-	call.Narrate("declared the kind of %s in %s as %s", in.Variable, c, cmp.Or(in.GetDeclared(), "unknown"))
+	if kind := in.GetDeclared(); kind != "" {
+		call.Narrate("marked %s in %s as a %s", in.Variable, c, kind)
+	} else {
+		call.Narrate("reset whether %s in %s is a setting or a credential", in.Variable, c)
+	}
 	if in.GetDeclared() == string(reference.Setting) {
 		call.DescribeChange("declared %s a setting, which is never due for rotation", in.Variable)
 	} else if in.Declared != nil {

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // maxLeaked bounds the names of a request, and maxMarked the fields that one transaction marks.
@@ -273,6 +275,33 @@ func (l *leak) skips(i int) (string, error) {
 	return "", nil
 }
 
+// repeatMark records the request that marks a variable again if this one is lost.
+func (r *request) repeatMark(app, name string) {
+	r.call.RepeatAs(engine.Write, "/"+withdrawal.LeakPath(app), "names", name)
+}
+
+// repeatMarks returns the keys of the secrets that it has covered. A copy needs its own request,
+// because an earlier state can have the value only there.
+func (l *leak) repeatMarks(home *inventory.Item) map[string]bool {
+	if l.in.Undo {
+		return nil
+	}
+	covered := map[string]bool{home.Key: true}
+	for _, name := range access.Sorted(l.in.Names) {
+		l.repeatMark(path.Dir(l.home.Path), name)
+	}
+	for i, p := range l.places {
+		switch shown := l.out.Places[i]; {
+		case i < l.sources:
+			covered[p.Item.Key] = true
+		case shown.Skipped == "" && shown.App != "":
+			covered[p.Item.Key] = true
+			l.repeatMark(shown.App, p.Field)
+		}
+	}
+	return covered
+}
+
 // commit puts the values of a source that the caller cannot change into the environment's mark.
 func (l *leak) commit(home *inventory.Item) error {
 	items, values := map[string]*inventory.Item{}, map[string][][]byte{}
@@ -285,12 +314,13 @@ func (l *leak) commit(home *inventory.Item) error {
 			items[home.Key], values[home.Key] = home, append(values[home.Key], p.Values...)
 		}
 	}
+	repeatable := l.repeatMarks(home)
 	for key, item := range items {
 		var err error
 		if l.in.Undo {
 			err = l.Inventory.UnmarkValues(l.call, item, values[key], l.caller.Name, l.in.Reason)
 		} else {
-			err = l.Inventory.MarkValues(l.tx, l.call.Now, item, inventory.Leak{Values: values[key], By: l.caller.Name, Undoable: true})
+			err = l.Inventory.MarkValues(l.tx, l.call.Now, item, inventory.Leak{Values: values[key], By: l.caller.Name, Undoable: true, Repeatable: repeatable[key]})
 		}
 		if err != nil {
 			return err

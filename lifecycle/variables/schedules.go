@@ -3,6 +3,7 @@ package variables
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -193,8 +194,14 @@ func (s *Store) control(ctx context.Context, call *engine.Call, action string) (
 		err = s.rotations.ControlSchedule(ctx, inner, action)
 		call.Warnings = append(call.Warnings, inner.Warnings...)
 		call.DescribeChange("%s", controlTexts[action])
+		call.Narrate("%s for %s", controlTexts[action], variableOf(call))
 	}
 	return new(conclavev1.Nothing), err
+}
+
+// variableOf names the variable of a route in a team's activity.
+func variableOf(call *engine.Call) string {
+	return fmt.Sprintf("%s in %s/%s (%s)", call.Param("variable"), call.Param("owner"), call.Param("name"), call.Param("environment"))
 }
 
 var controlTexts = map[string]string{
@@ -296,8 +303,18 @@ func (s *Store) storeSchedule(ctx context.Context, call *engine.Call, in *concla
 		call.AuditList("unrelated", p.settings.Unrelated)
 		call.AuditList("addresses", rotation.DescribeAddresses(p.settings))
 	}
-	if in.DryRun {
+	switch {
+	case in.DryRun:
 		out.CopiesInUse, err = r.noteOtherUses(ctx, p)
+	case p.onlySave:
+		call.Narrate("saved the schedule of %s", variableOf(call))
+	case in.Compromised:
+		call.Narrate("marked %s as leaked, and started its rotation", variableOf(call))
+		if !p.adopted {
+			r.repeatMark(p.home.app, call.Param("variable"))
+		}
+	default:
+		call.Narrate("started a rotation of %s", variableOf(call))
 	}
 	out.Preview = append(out.Preview, r.notes...)
 	return out, err

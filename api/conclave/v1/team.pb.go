@@ -1139,7 +1139,9 @@ type RemoveTeamMemberRequest struct {
 	// Reports the changes without making them.
 	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Removes only the role for this service. "*" removes only the temporary role for all services.
-	Service       string `protobuf:"bytes,6,opt,name=service,proto3" json:"service,omitempty"`
+	Service string `protobuf:"bytes,6,opt,name=service,proto3" json:"service,omitempty"`
+	// Reports on the member as they are, without removing a role. It requires dry_run.
+	KeepRoles     bool `protobuf:"varint,7,opt,name=keep_roles,json=keepRoles,proto3" json:"keep_roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1214,6 +1216,13 @@ func (x *RemoveTeamMemberRequest) GetService() string {
 		return x.Service
 	}
 	return ""
+}
+
+func (x *RemoveTeamMemberRequest) GetKeepRoles() bool {
+	if x != nil {
+		return x.KeepRoles
+	}
+	return false
 }
 
 // OffboardRequest disables a person and revokes their tokens.
@@ -1559,7 +1568,13 @@ type KnownSecret struct {
 	// Whether the history is too incomplete to tell that the person knows all of these values.
 	Uncertain bool `protobuf:"varint,6,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
 	// The variables that refer to these values, as "OWNER/NAME (ENVIRONMENT) VARIABLE".
-	UsedBy        []string `protobuf:"bytes,7,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
+	UsedBy []string `protobuf:"bytes,7,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
+	// Those of the fields that are settings, which usually need no replacement.
+	Settings []string `protobuf:"bytes,8,rep,name=settings,proto3" json:"settings,omitempty"`
+	// Whether a schedule rotates the secret.
+	Scheduled bool `protobuf:"varint,9,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	// The commands with which the caller replaces the credentials. There are none while the person keeps a role for them.
+	Commands      []string `protobuf:"bytes,10,rep,name=commands,proto3" json:"commands,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1643,13 +1658,40 @@ func (x *KnownSecret) GetUsedBy() []string {
 	return nil
 }
 
+func (x *KnownSecret) GetSettings() []string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *KnownSecret) GetScheduled() bool {
+	if x != nil {
+		return x.Scheduled
+	}
+	return false
+}
+
+func (x *KnownSecret) GetCommands() []string {
+	if x != nil {
+		return x.Commands
+	}
+	return nil
+}
+
 // RemainingAccess is something that a removal has left in place.
 type RemainingAccess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind: role, policy, login, token, secret-id, server, cache, share, sync, lease, session or reference.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// What remains, and how to remove it.
-	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The detail without its command.
+	Summary string `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The command that removes the access, if there is one.
+	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
+	// Whether the caller must ask an operator to run the command.
+	NeedsOperator bool `protobuf:"varint,5,opt,name=needs_operator,json=needsOperator,proto3" json:"needs_operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1696,6 +1738,27 @@ func (x *RemainingAccess) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *RemainingAccess) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *RemainingAccess) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *RemainingAccess) GetNeedsOperator() bool {
+	if x != nil {
+		return x.NeedsOperator
+	}
+	return false
 }
 
 // TeamRole is the role that a person or group has directly in one environment, for all services and without an expiration.
@@ -1838,14 +1901,16 @@ const file_conclave_v1_team_proto_rawDesc = "" +
 	"\x05mount\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x05mount\x12 \n" +
 	"\bservices\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\bservices\x121\n" +
 	"\amembers\x18\x03 \x03(\v2\x17.conclave.v1.TeamMemberR\amembers\x12\x1e\n" +
-	"\asecrets\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\asecrets\"\xe4\x01\n" +
+	"\asecrets\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\asecrets\"\x83\x02\n" +
 	"\x17RemoveTeamMemberRequest\x12 \n" +
 	"\x06member\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06member\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\bR\x05group\x12(\n" +
 	"\fenvironments\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironments\x12.\n" +
 	"\x05above\x18\x04 \x01(\tB\x18\xa8\xb2\x19\x01²\x19\x10viewer developerR\x05above\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x1e\n" +
-	"\aservice\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\"L\n" +
+	"\aservice\x18\x06 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\x12\x1d\n" +
+	"\n" +
+	"keep_roles\x18\a \x01(\bR\tkeepRoles\"L\n" +
 	"\x0fOffboardRequest\x12 \n" +
 	"\x06person\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x06person\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xc2\x03\n" +
@@ -1869,7 +1934,7 @@ const file_conclave_v1_team_proto_rawDesc = "" +
 	"\tnamesakes\x18\x01 \x03(\v2\x15.conclave.v1.NamesakeR\tnamesakes\"L\n" +
 	"\bNamesake\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12&\n" +
-	"\vdescription\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\"\x83\x02\n" +
+	"\vdescription\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\vdescription\"\xe5\x02\n" +
 	"\vKnownSecret\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1e\n" +
 	"\aservice\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\aservice\x12&\n" +
@@ -1877,10 +1942,17 @@ const file_conclave_v1_team_proto_rawDesc = "" +
 	"\x06fields\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\x06fields\x127\n" +
 	"\tlast_read\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\blastRead\x12\x1c\n" +
 	"\tuncertain\x18\x06 \x01(\bR\tuncertain\x12\x1d\n" +
-	"\aused_by\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x06usedBy\"I\n" +
+	"\aused_by\x18\a \x03(\tB\x04\xa8\xb2\x19\x01R\x06usedBy\x12 \n" +
+	"\bsettings\x18\b \x03(\tB\x04\xa8\xb2\x19\x01R\bsettings\x12\x1c\n" +
+	"\tscheduled\x18\t \x01(\bR\tscheduled\x12 \n" +
+	"\bcommands\x18\n" +
+	" \x03(\tB\x04\xa8\xb2\x19\x01R\bcommands\"\xb0\x01\n" +
 	"\x0fRemainingAccess\x12\x18\n" +
 	"\x04kind\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04kind\x12\x1c\n" +
-	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\"B\n" +
+	"\x06detail\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06detail\x12\x1e\n" +
+	"\asummary\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\asummary\x12\x1e\n" +
+	"\acommand\x18\x04 \x01(\tB\x04\xa8\xb2\x19\x01R\acommand\x12%\n" +
+	"\x0eneeds_operator\x18\x05 \x01(\bR\rneedsOperator\"B\n" +
 	"\bTeamRole\x126\n" +
 	"\x04role\x18\x01 \x01(\tB\"\xa8\xb2\x19\x01\xb0\xb2\x19\x01²\x19\x16viewer developer adminR\x04roleBz\n" +
 	"\x1cio.github.conclavesecrets.v1B\tTeamProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
 
 // A mark covers the present value of a credential and all earlier ones. Its record stays when the
@@ -118,18 +119,21 @@ func (s *Store) Mark(tx *state.Tx, now time.Time, item *Item, incident, by strin
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || marked {
 		return err
 	}
-	return s.announceMark(tx, now, item, r.Mark.Incident, by)
+	return s.announceMark(tx, now, item, Leak{Incident: r.Mark.Incident, By: by})
 }
 
-func (s *Store) announceMark(tx *state.Tx, now time.Time, item *Item, incident, by string) error {
-	return s.announce(tx, now, "secret.compromised", map[string]any{
-		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": incident, "by": by,
-	})
-}
-
-// announce sends an event to webhooks and the audit log.
-func (s *Store) announce(tx *state.Tx, now time.Time, event string, data map[string]any) error {
+func (s *Store) announceMark(tx *state.Tx, now time.Time, item *Item, leak Leak) error {
 	var fields []audit.Field
+	if leak.Repeatable {
+		fields = []audit.Field{{Name: withdrawal.Repeatable, Value: "true"}}
+	}
+	return s.announce(tx, now, "secret.compromised", map[string]any{
+		"path": item.Path, "owner": item.Owner, "environment": item.Environment, "incident": leak.Incident, "by": leak.By,
+	}, fields...)
+}
+
+// announce sends an event to webhooks and the audit log. Only the latter gets the fields.
+func (s *Store) announce(tx *state.Tx, now time.Time, event string, data map[string]any, fields ...audit.Field) error {
 	for _, name := range []string{"path", "incident", "by", "field", "reason"} {
 		if value, _ := data[name].(string); value != "" {
 			fields = append(fields, audit.Field{Name: name, Value: value})

@@ -65,6 +65,8 @@ type Leak struct {
 	Incident, By string
 	// Undoable lets UnmarkValues remove the values, unless something else marks them too.
 	Undoable bool
+	// Repeatable says that the request has recorded how to mark the values after lost writes.
+	Repeatable bool
 }
 
 func (l Leak) markAt(now time.Time) *conclavev1.CompromiseMark {
@@ -102,7 +104,7 @@ func (s *Store) MarkValues(tx *state.Tx, now time.Time, item *Item, leak Leak) e
 	if err := state.Write(tx, item.markPath(), r, 0); err != nil || !isNew {
 		return err
 	}
-	return s.announceMark(tx, now, item, leak.Incident, leak.By)
+	return s.announceMark(tx, now, item, leak)
 }
 
 // MarkEarlier marks values that only earlier or deleted versions of a KV secret have. It takes an

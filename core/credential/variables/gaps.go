@@ -26,6 +26,7 @@ const (
 	gapEdited     = "A password inside a text is recognized after an edit only if it looks generated. That can hide holders of"
 	// These name no secret.
 	gapUnreadable = "Secrets that you cannot read were not searched."
+	gapOutside    = "Values in or from secrets that you cannot read."
 	gapPurged     = "Purged secrets, removed previews, and the versions that a move has left behind, cannot be searched."
 )
 

@@ -81,11 +81,11 @@ func (q *Query) HadBy(ctx context.Context, subject Subject) (Knowledge, error) {
 			return Knowledge{}, fault.From(err)
 		}
 		if p, readable := secret.place(); readable && q.MayRead(p) != nil {
-			k.gaps.lines = append(k.gaps.lines, "Copies in secrets that you cannot read.")
+			k.gaps.lines = append(k.gaps.lines, gapOutside)
 		}
 		switch isLimited := subject.NeedsMetadata && secret.mount.IsKV(); {
 		case isLimited && !q.May(policy.Read, secret.mountPath+"/metadata/"+secret.name):
-			k.gaps.lines = append(k.gaps.lines, "Secrets whose metadata you cannot read, and values that came from them.")
+			k.gaps.lines = append(k.gaps.lines, gapOutside)
 		case k.examine(secret) != nil: // a damaged secret must not block a removal
 			k.gaps.add(gapDamaged, secret)
 		}
@@ -100,7 +100,7 @@ func (q *Query) HadBy(ctx context.Context, subject Subject) (Knowledge, error) {
 		k.gaps.lines = append(k.gaps.lines, "Reads more than 90 days ago, before "+span.Date(q.Now.Add(-readers.Memory))+".")
 	}
 	lost, err := readers.Gaps(q.Tx.View, q.Now, time.Time{})
-	k.gaps.lines = slices.Concat(k.gaps.lines, lost, []string{gapPurged})
+	k.gaps.lines = slices.Concat(k.gaps.lines, lost)
 	return Knowledge{k.known, k.gaps.sentences()}, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // warnOfLogins tells the writer of an entity without aliases that its name is somebody's login
@@ -29,8 +30,8 @@ func (s *Store) warnOfLogins(call *engine.Call, e *peerv1.EntityRecord) error {
 			return err
 		}
 		if id != "" || e.Disabled && HasUser(v, m, e.Name) {
-			call.Warn("This entity has no alias, so it does not affect the login %s:%s. To disable that person, run 'conclave access offboard %[1]s:%[2]s'",
-				strings.TrimPrefix(path, mount.Auth), e.Name)
+			login := strings.TrimPrefix(path, mount.Auth) + ":" + e.Name
+			call.Warn("This entity has no alias, so it does not affect the login %s. To disable that person, run '%s'", login, advice.Command("access offboard %s", login))
 		}
 	}
 	return nil

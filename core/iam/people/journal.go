@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // maxMemberEntries keeps the entries of one request within its transaction.
@@ -56,8 +57,14 @@ func RoleSentence(member string, gained bool, level, environments string, limits
 	if limits.Service != "" {
 		role += " of " + limits.Service
 	}
+	if limits.Expires != 0 && gained {
+		role += " until " + span.Date(time.Unix(limits.Expires, 0))
+	}
 	if gained {
 		return "gave " + member + " " + role
+	}
+	if limits.Expires != 0 {
+		role = strings.Replace(role, "the ", "the temporary ", 1)
 	}
 	return "removed " + role + " from " + member
 }

@@ -49,6 +49,14 @@ func (d Directory) NameOf(tx *state.Tx, now time.Time, e *identity.Entity) strin
 	return d.Display(tx, now, &Match{ID: e.ID, Entity: e})
 }
 
+// NameByID is NameOf for an ID. It returns the ID if that is of no entity that can be read.
+func (d Directory) NameByID(tx *state.Tx, now time.Time, id string) string {
+	if e, _ := d.Identities.Find(tx, id); e != nil {
+		return d.NameOf(tx, now, e)
+	}
+	return id
+}
+
 // NameOfGroup prefers the name that the identity provider has for a group.
 func (d Directory) NameOfGroup(v *state.View, g *identity.Group) string {
 	if g.Alias != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
+	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
@@ -66,8 +67,14 @@ func (s *Store) share(ctx context.Context, call *engine.Call, in *conclavev1.Sha
 	}
 	share := &peerv1.SharingRecord{With: in.With, Giver: giver.Record, GiverNamespace: giver.Namespace, From: called.From, Bond: called.Bond}
 	call.DescribeChange("shared it with %s until %s", in.With, span.Date(time.Unix(expires, 0)))
+	call.Narrate("shared %s with %s until %s", s.titleOf(tx.View, call.Path), s.people.NameByID(tx, call.Now, receiver), span.Date(time.Unix(expires, 0)))
 	record := prefix + receiver + "/" + call.Path
 	return describe(record, share, giver, expires), state.Write(tx, record, share, expires)
+}
+
+func (s *Store) titleOf(v *state.View, secret string) string {
+	_, name := s.mounts.Of(v, secret)
+	return journal.Title(name)
 }
 
 func checkWith(name string) error {
@@ -127,6 +134,7 @@ func (s *Store) unshare(_ context.Context, call *engine.Call, in *conclavev1.Uns
 		}
 		if receiver == named || receiver == in.With || share.With == in.With {
 			tx.Delete(record)
+			call.Narrate("stopped sharing %s with %s", s.titleOf(tx.View, secret), s.people.NameByID(tx, call.Now, receiver))
 		}
 	}
 	if !tx.Changed() {

@@ -70,6 +70,8 @@ func (c *change) handle(ctx context.Context) (string, error) {
 		return c.reapply(ctx, c.Restriction)
 	case c.route == nil:
 		return c.name(), nil
+	case withdrawal.AppOfLeak(c.Path) != "" && c.Fields["names"] != "":
+		return c.markLeaked(ctx, withdrawal.AppOfLeak(c.Path), c.Fields["names"])
 	case !c.route.Impact.Access.CanWithdraw():
 		return "", nil
 	case c.route.Impact.Repeats:
@@ -92,37 +94,14 @@ func (c *change) name() string {
 		return fmt.Sprintf("the removal of a reference to %s was lost, so %s can still read it: run '%s' for each variable that refers to it",
 			target, app, advice.ForApp(app).Command("env unset NAME"))
 	}
+	if strings.HasPrefix(c.Path, "sys/access/reviews/") && strings.HasSuffix(c.Path, "/sign-off") {
+		return "the sign-off of the access review " + strings.Split(c.Path, "/")[3] + " was lost: its removals are repeated or named separately, but the review needs another sign-off"
+	}
 	if c.Path == "sys/rekey/init" {
 		return describe(c.SnapshotChange) + " was lost, and is not repeated: a rekey that it began is undone, even if it was completed. " +
 			"Have the holders test their old and new shares with 'conclave operator share verify', and rekey again"
 	}
 	return describe(c.SnapshotChange) + " was lost, and is not repeated: repeat it if it withdrew access"
-}
-
-func (c *change) nameEvent() string {
-	switch c.Path {
-	case withdrawal.Compromised:
-		return c.aboutSecret("%s was marked as compromised by a lost write, so its leaked value can be current again: run 'conclave rotation now %[1]s --compromised'")
-	case withdrawal.Rotated:
-		return c.aboutSecret("a rotation of %s was lost, so its target may reject the stored value: take it from a snapshot after the rotation's end with 'conclave kv restore --from FILE', " +
-			"or run 'conclave rotation now %[1]s'; a team's schedule first needs the credential reset at its issuer, as 'conclave rotation why %[1]s' explains")
-	case withdrawal.OrderActivated:
-		return fmt.Sprintf("the break-glass order of the incident %s (%s) was lost, and is not in force: propose it again", c.Fields["incident"], c.Fields["detail"])
-	}
-	return c.name()
-}
-
-// aboutSecret formats a note with the path in an event, which has only the ID of its namespace.
-func (c *change) aboutSecret(format string) string {
-	id := c.Fields["namespace_id"]
-	namespace := "with the ID " + id
-	_ = domain.Read(c.Host, func(root *state.View) error { // the ID is the fallback
-		if in, open := root.In(id); open {
-			namespace, _ = in.Path()
-		}
-		return nil
-	})
-	return qualified(&conclavev1.SnapshotChange{Namespace: namespace}, fmt.Sprintf(format, c.Fields["path"]))
 }
 
 func (c *change) send(ctx context.Context, verb engine.Verb, path string, fields map[string]any) (proto.Message, error) {

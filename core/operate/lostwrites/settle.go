@@ -32,6 +32,12 @@ func latest(root *state.View) (l *conclavev1.LostWrites, isConfirmed bool) {
 	return confirmed, true
 }
 
+// Latest returns the latest loss that the cluster knows of, also after a planned failover, or nil.
+func Latest(root *state.View) *conclavev1.LostWrites {
+	l, _ := latest(root)
+	return l
+}
+
 // Confirm records the loss in the transaction that ends its hold. A follower's loss is repaired by
 // its next copy.
 func Confirm(tx *state.Tx) error {

@@ -52,7 +52,7 @@ func entitiesOf(v *state.View) (all []entity, err error) {
 }
 
 func (it *item) checkEntities() int {
-	t := it.table("entities", "Entities", "namespace", "entity", "created", "disabled", "known_activity", "activity_is", "id")
+	t := it.table("entities", "Entities", "namespace", "entity", "created", "disabled", "known_activity", "activity_is", "id", "person")
 	searchUntil := time.Now().Add(activitySearchTime)
 	for _, namespace := range it.namespaces() {
 		it.checkActivity(namespace, t, searchUntil)
@@ -75,7 +75,7 @@ func (it *item) checkActivity(namespace string, t *evidencepack.Table, searchUnt
 		if last == 0 {
 			meaning = "a login or renewal; later requests are not verified"
 		}
-		rows[i] = []string{namespace, e.Name, unixStamp(e.Created), yesNo(e.Disabled), unixStamp(max(e.active, last)), meaning, e.id}
+		rows[i] = []string{namespace, e.Name, unixStamp(e.Created), yesNo(e.Disabled), unixStamp(max(e.active, last)), meaning, e.id, it.nameOf(namespace, e.id)}
 	}
 	for i, e := range all {
 		add(i, 0)

@@ -49,6 +49,7 @@ func (it *item) changes() {
 		}
 	}
 	it.listConfiguredSinks(sinks)
+	it.noteLoss("changes")
 	it.listProtections()
 	it.listMembers()
 	it.listRequests(journal.Access, it.table("access", "Granted, changed and withdrawn access", "time", "namespace", "path", "by", "detail", "team", "request"))
@@ -57,10 +58,10 @@ func (it *item) changes() {
 		it.nameIdentities(t)
 		slices.SortStableFunc(t.Rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })
 	}
-	it.notCovered("Membership at an identity provider, changes in namespaces that were deleted, changes that a restore has lost, and changes under an earlier version. Versions before 0.6.0 record nothing for the tables of access and controls.",
+	it.notCovered("Membership at an identity provider, changes in namespaces that were deleted, and changes under an earlier version. Versions before 0.6.0 record nothing for the tables of access and controls.",
 		"Team roles that change with an alias or a merge of entities are in the table of access, but not in that of joiners and leavers.",
 		"ACL policies that were deleted more than two years ago.",
-		"The end of a service token by other means than \"env token revoke\", such as an order, a review or \"token revoke\". Marks of leaked values, and the people whom an order blocks. The audit log has them.",
+		"The end of a service token by an order or \"token revoke\". The secrets that an order or a finding marks as leaked, and the people whom an order blocks. The audit log has them.",
 		"Logins, tokens, SecretIDs and other credentials of an existing role, labels and other metadata of single secrets, and approval requests without a decision. The audit log has them.",
 		"Restores, seals, key ceremonies, root tokens, failovers and changes of nodes, which are committed outside their requests. The audit log has them.",
 		"Details show the settings of a request, but not their former values, and no secrets, paths, maps or long texts such as SQL.",

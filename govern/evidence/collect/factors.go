@@ -3,6 +3,7 @@ package collect
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/identity"
 	"github.com/conclave-secrets/conclave/core/iam/lockout"
 	"github.com/conclave-secrets/conclave/core/iam/mfa"
+	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
@@ -21,7 +23,7 @@ import (
 // checkSecondFactors examines each way in which people authenticate.
 func (it *item) checkSecondFactors() (examined int) {
 	methods := it.table("methods", "Auth methods", "namespace", "path", "type", "lockout_after", "lockout_for", "second_factor")
-	users := it.table("users", "Users with a password", "namespace", "user", "second_factor")
+	users := it.table("users", "Users with a password", "namespace", "user", "second_factor", "person")
 	for _, m := range it.methods() {
 		factor, selfEnrolls := it.enforcedFactor(m, "")
 		switch {
@@ -106,7 +108,7 @@ func (it *item) checkUsers(m method, t *evidencepack.Table) {
 		default:
 			it.violation(m.namespace, object, "The user can log in without a second factor.", "write "+advice.Quote(object)+" totp_required=true")
 		}
-		t.Add(m.namespace, object, cmp.Or(factor, "none"))
+		t.Add(m.namespace, object, cmp.Or(factor, "none"), it.personOf(m, name))
 	}
 }
 
@@ -149,6 +151,19 @@ func (it *item) isDisabled(m method, user string) (disabled bool) {
 		return err
 	}))
 	return disabled
+}
+
+// personOf returns the name that the other tables have for a user.
+func (it *item) personOf(m method, user string) string {
+	var id string
+	it.failed(m.namespace, "the entities", it.view(m.namespace, func(v *state.View) error {
+		e, err := it.entityOf(v.Begin(false), m, user)
+		if e != nil {
+			id = e.ID
+		}
+		return err
+	}))
+	return cmp.Or(it.nameOf(m.namespace, id), strings.TrimPrefix(m.path, mount.Auth)+":"+user)
 }
 
 // entityOf returns nil for a user without an entity.

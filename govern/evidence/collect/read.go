@@ -15,7 +15,9 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
+	"github.com/conclave-secrets/conclave/core/credential/readers"
 	"github.com/conclave-secrets/conclave/core/domain"
+	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/journal"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
@@ -180,6 +182,17 @@ func (it *item) journal(namespace, kind string, since time.Time) (entries []*jou
 		return err
 	}))
 	return entries
+}
+
+// noteLoss says if the period has a restore or failover, which can have lost what an item lists.
+func (it *item) noteLoss(what string) {
+	it.failed("", "the lost writes", it.view("", func(root *state.View) error {
+		l, err := readers.LostSince(root, it.Now, it.Since)
+		if l != nil {
+			it.gap("", "A %s has lost the writes %s, so %s can be missing. The audit log has them.", l.Cause, hold.Period(l), what)
+		}
+		return err
+	}))
 }
 
 const (

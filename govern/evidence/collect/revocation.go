@@ -46,6 +46,7 @@ func approversOf(r *conclavev1.BreakGlassReadiness) (names []string) {
 }
 
 func (it *item) checkOrders() int {
+	it.noteLoss("orders and drills")
 	t := it.table("orders", "Drills and orders", "order", "kind", "incident", "actions", "selector", "state", "approved_by", "proposed", "seconds_to_finish", "open_targets", "blocks_requests")
 	timeline := it.table("timelines", "Timelines", "order", "time", "event", "detail")
 	remaining := it.table("remaining", "What orders have left", "order", "kind", "namespace", "target", "status", "detail")
@@ -120,7 +121,7 @@ func (it *item) remainingTargets(id string) (all []*conclavev1.OrderTarget) {
 }
 
 func (it *item) revocation() {
-	it.notCovered("Orders from before a restore into a new cluster, and orders that the cluster no longer keeps. The audit log has them.",
+	it.notCovered("Orders that the cluster no longer keeps. The audit log has them.",
 		"Earlier versions of rotated transit keys, which still decrypt until min_decryption_version is raised.")
 }
 

@@ -100,12 +100,17 @@ func changesOfEvent(r *audit.Record) []*conclavev1.SnapshotChange {
 	case withdrawal.OrderWithdrew, withdrawal.Restricted:
 		return statedIn(r, r.Field("namespace"), r.Field("path"))
 	case withdrawal.Compromised, withdrawal.Rotated:
-		return secretEvent(r, r.Path, r.Field("path"))
+		if r.Field(withdrawal.Repeatable) == "" {
+			return secretEvent(r, r.Path, r.Field("path"))
+		}
 	case "sys/findings/state":
 		if path := cmp.Or(r.Field("marked"), r.Field("rotated")); path != "" {
 			return secretEvent(r, withdrawal.Compromised, path)
 		}
 	case withdrawal.OrderActivated, withdrawal.GrantRemoved:
+		if stated := statedIn(r, r.Field("namespace"), ""); len(stated) > 0 {
+			return stated
+		}
 		c := &conclavev1.SnapshotChange{Verb: withdrawal.Event, Path: r.Path, Fields: map[string]string{}}
 		for _, f := range r.Fields {
 			c.Fields[f.Name] = f.Value

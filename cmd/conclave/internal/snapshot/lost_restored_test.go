@@ -118,3 +118,19 @@ func TestLostMarksOfFindingsAreNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestLostRemovalsOfAReviewAreRepeated(t *testing.T) {
+	t.Parallel()
+	line := withdrawal.Line("write", "/sys/teams/web/prod/remove", "member", "userpass:vic")
+	changes := changesOfEvent(&audit.Record{Path: withdrawal.GrantRemoved, Fields: []audit.Field{{Name: "namespace", Value: "eu"}, {Name: withdrawal.Field, Value: line}}})
+	if len(changes) != 1 || withdrawal.Key(changes[0]) != withdrawal.Key(withdrawal.Change(line, "eu", "")) {
+		t.Errorf("the changes are %v", changes)
+	}
+}
+
+func TestRepeatableMarkIsNotNamed(t *testing.T) {
+	t.Parallel()
+	if changes := changesOfEvent(&audit.Record{Path: withdrawal.Compromised, Fields: []audit.Field{{Name: withdrawal.Repeatable, Value: "true"}}}); len(changes) > 0 {
+		t.Errorf("the changes are %v", changes)
+	}
+}

@@ -24,7 +24,11 @@ func activityCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, r, cli.Sections{activityTable(r).Or(cli.Line("No changes found.")), cli.Line("Not covered: " + cli.Printable(strings.Join(r.NotCovered, " ")))})
+			text := cli.Sections{activityTable(r).Or(cli.Line("No changes found."))}
+			if len(r.NotCovered) > 0 {
+				text = append(text, cli.Line("Not covered: "+cli.Printable(strings.Join(r.NotCovered, " "))))
+			}
+			return cli.ShowMessage(c, r, text)
 		}),
 	}
 	c.Flags().Var(&since, "since", "list the changes of this `duration` (default 7d)")

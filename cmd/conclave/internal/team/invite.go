@@ -42,7 +42,7 @@ func inviteAndAdd(c *cobra.Command, path string, in *conclavev1.AddTeamMemberReq
 	text := cli.Sections{cli.Line(cmp.Or(t.GetLink(), t.Token))}
 	r, failed := add()
 	if failed == nil {
-		text = append(cli.Sections{reportText(r, nil, false)}, text...)
+		text = append(cli.Sections{reportText(c, r)}, text...)
 	} else {
 		failed = fmt.Errorf("%s is invited, but has no role; repeat the command without --invite: %w", cli.Printable(t.Name), failed)
 	}

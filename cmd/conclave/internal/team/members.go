@@ -70,7 +70,7 @@ environment. A member with only limited roles needs them for a further one.`,
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, r, reportText(r, nil, false))
+			return cli.ShowMessage(c, r, reportText(c, r))
 		}),
 	}
 	c.Flags().StringVar(&in.Role, "role", "", "`role`: viewer, developer or admin")
@@ -88,10 +88,14 @@ func removeCommand() *cobra.Command {
 	in := new(conclavev1.RemoveTeamMemberRequest)
 	c := &cobra.Command{
 		Use: "remove TEAM NAME", Short: "Remove a member, and list what they read", Args: cli.Positional("TEAM", "NAME"),
-		Long: `Remove the roles of a person or group immediately. The report lists the secrets
-that the person read and that were not replaced since, and the access that
-remains. To see the report again later, add --dry-run. The last admin of an
-environment cannot be removed.`,
+		Long: `Remove the roles of a person or group immediately. The report covers all
+environments that you manage, also with --env. It lists the credentials that the
+person read and that were not replaced since, the access that remains, and the
+commands to run. To see it again later, add --dry-run. The last admin of an
+environment cannot be removed.
+
+No report shows values that the person got under another name or saw only in a
+proposal, or the schedules and webhooks that they set up.`,
 		Example: "  conclave team remove web bob\n  conclave team remove web bob --env prod",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			in.Member = args[1]
@@ -102,7 +106,7 @@ environment cannot be removed.`,
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, r, reportText(r, nil, in.DryRun))
+			return cli.ShowMessage(c, r, leaverText(c, r, nil, in.DryRun))
 		}),
 	}
 	c.Flags().StringSliceVar(&in.Environments, "env", nil, "`environment` to leave; repeatable (default all that you manage)")
@@ -139,7 +143,7 @@ A name that several people have is rejected.`,
 				return err
 			}
 			first := fmt.Sprintf("Disabled %s (entity %s), and revoked %s.", r.Name, r.EntityId, count(r.RevokedTokens, "token"))
-			return cli.ShowMessage(c, r, reportText(r, lines{first}, in.DryRun))
+			return cli.ShowMessage(c, r, leaverText(c, r, lines{first}, in.DryRun))
 		},
 	})
 	c.Flags().BoolVar(&in.DryRun, "dry-run", false, "show the report without changing anything")

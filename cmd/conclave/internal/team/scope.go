@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 func addLimited(c *cobra.Command, path string, who *conclavev1.AddTeamMemberRequest, service string, ttl time.Duration, additive bool) (*conclavev1.MemberReport, error) {
@@ -18,10 +19,21 @@ func addLimited(c *cobra.Command, path string, who *conclavev1.AddTeamMemberRequ
 	}
 	r, err := add(true)
 	if err == nil && len(r.Targets) > 0 {
-		err = cli.Confirm(c, "%s", cli.Printable(fmt.Sprintf("%s can also read %s, which %s refers to.", who.Member, commas(r.Targets), service)))
+		err = cli.Confirm(c, "%s", cli.Printable(fmt.Sprintf("%s can also read %s, which %s refers to.", who.Member, commas(titlesOf(r.Targets)), service)))
 	}
 	if err != nil {
 		return nil, err
 	}
 	return add(false)
+}
+
+// variablesPath matches MOUNT/TEAM/SERVICE/ENVIRONMENT/config.
+var variablesPath = lazyregexp.New(`^.+/([^/]+/[^/]+)/([^/]+)/config$`)
+
+// titlesOf names the variables of an environment as a team does, and any other secret by its path.
+func titlesOf(paths []string) (titles []string) {
+	for _, path := range paths {
+		titles = append(titles, variablesPath.ReplaceAllString(path, "$1 ($2)"))
+	}
+	return titles
 }

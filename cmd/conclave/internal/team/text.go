@@ -6,8 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/accessreport"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -114,7 +117,26 @@ func creationText(r *conclavev1.WriteTeamResponse, dryRun bool) cli.Line {
 	return l.text(dryRun)
 }
 
-func reportText(r *conclavev1.MemberReport, l lines, dryRun bool) cli.Line {
+func reportText(c *cobra.Command, r *conclavev1.MemberReport) cli.Line {
+	l := changeLines(r, nil)
+	l.remains(r)
+	l.steps(c, r)
+	return l.text(false)
+}
+
+// leaverText has the results, the gaps that apply, and then the commands.
+func leaverText(c *cobra.Command, r *conclavev1.MemberReport, first lines, dryRun bool) cli.Line {
+	l := changeLines(r, first)
+	if r.EntityId != "" { // a group has read nothing
+		l.known(r.Read)
+	}
+	l.remains(r)
+	l.list("Not covered", r.NotCovered)
+	l.steps(c, r)
+	return l.text(dryRun)
+}
+
+func changeLines(r *conclavev1.MemberReport, l lines) lines {
 	if l.roles(r.Roles); len(l) == 0 {
 		l.add("%s has no role to remove.", r.Name)
 	}
@@ -124,33 +146,60 @@ func reportText(r *conclavev1.MemberReport, l lines, dryRun bool) cli.Line {
 	if n := r.RevokedLeases; n > 0 {
 		l.add("Revoked %s.", count(n, "lease"))
 	}
-	var read, remains []string
-	for _, s := range r.Read {
-		line := s.Path
+	l.list("Can also read", titlesOf(r.Targets))
+	return l
+}
+
+func (l *lines) known(all []*conclavev1.KnownSecret) {
+	var credentials, settings []string
+	for _, s := range all {
+		title := s.Path
 		if s.Service != "" && s.Environment != "" {
-			line = s.Service + " (" + s.Environment + ")"
+			title = s.Service + " (" + s.Environment + ")"
+		}
+		if len(s.Settings) > 0 && !s.Scheduled {
+			settings = append(settings, title+" "+commas(s.Settings))
+		}
+		fields, some := accessreport.CredentialsOf(s)
+		if !some {
+			continue
+		}
+		users := s.UsedBy
+		if s.Scheduled && len(users) > 0 { // only the schedule knows its secret
+			title, fields, users = commas(users), nil, nil
 		}
 		if s.Uncertain && len(s.Fields) > 0 {
-			line += " (uncertain: the person may not know all of these)"
+			title += " (uncertain: the person may not know all of these)"
 		} else if s.Uncertain {
-			line += " (changed since, but may keep values)"
+			title += " (changed since, but may keep values)"
 		}
-		read = append(read, strings.TrimSpace(line+" "+commas(s.Fields)))
-		if len(s.UsedBy) > 0 {
-			read = append(read, "  used by "+commas(s.UsedBy))
+		credentials = append(credentials, strings.TrimSpace(title+" "+commas(fields)))
+		if len(users) > 0 {
+			credentials = append(credentials, "  used by "+commas(users))
 		}
 	}
-	if len(read) == 0 && r.EntityId != "" && len(r.NotCovered) > 0 {
-		read = []string{"none recorded"}
+	if len(credentials) == 0 {
+		credentials = []string{"no credentials recorded"}
 	}
-	for _, x := range r.Remains {
-		remains = append(remains, x.Detail)
+	l.list(accessreport.Credentials, credentials)
+	l.list(accessreport.Settings, settings)
+}
+
+func (l *lines) remains(r *conclavev1.MemberReport) {
+	reads, other := accessreport.Remains(r)
+	l.list(accessreport.StillReads, reads)
+	l.list(accessreport.OtherRemains, other)
+}
+
+func (l *lines) steps(c *cobra.Command, r *conclavev1.MemberReport) {
+	for _, s := range accessreport.Steps(r) {
+		for i, command := range s.Commands {
+			if !s.ForOperator { // who has another context
+				s.Commands[i] = cli.CommandLine(c, strings.TrimPrefix(command, "conclave "))
+			}
+		}
+		l.list(s.Heading, s.Commands)
 	}
-	l.list("Can also read", r.Targets)
-	l.list("Read or written, and not replaced since", read)
-	l.list("Remains", remains)
-	l.list("Not covered", r.NotCovered)
-	return l.text(dryRun)
 }
 
 func memberTable(t *conclavev1.Team) cli.Table {
