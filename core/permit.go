@@ -94,12 +94,7 @@ func (c *call) permit(a *attempt, t mount.Target, found bool, op *Op) error {
 	if loss := c.identity.ExplainLoss(&q.Question); loss != "" {
 		return fault.Wrap(why, fault.Denied, "%s; %s", loss, text)
 	}
-	if missing := c.core.access.MissingRole; missing != nil && a.from == "" && (d.Reason == policy.NoRule || d.Reason == policy.NotGranted) {
-		if role := missing(a.tx.View, c.identity, policy.Question{Path: q.Path, Capability: q.Capability, Now: a.now}); role != "" {
-			text = role + "; " + text
-		}
-	}
-	return fault.Wrap(why, fault.Denied, "%s", text)
+	return fault.Wrap(why, fault.Denied, "%s", c.core.access.Denial(a.tx.View, c.identity, q.Question, d.Reason, text))
 }
 
 // createOrUpdate asks for the create capability if the object does not exist. It does not check

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/internal/consolelink"
 	"github.com/conclave-secrets/conclave/internal/discovery"
 	"github.com/conclave-secrets/conclave/server"
@@ -27,7 +28,7 @@ import (
 const (
 	consoleCertFile, consoleKeyFile = "/etc/conclave/tls.crt", "/etc/conclave/tls.key"
 	certbotHook                     = "/etc/letsencrypt/renewal-hooks/deploy/conclave"
-	invitePolicy                    = "invite-people"
+	invitePolicy                    = teams.InvitePolicy
 )
 
 // askConsole asks only a person who has had other questions, because scripts predate this one.

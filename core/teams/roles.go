@@ -14,6 +14,9 @@ const (
 	Admin     = "admin"
 )
 
+// InvitePolicy lets the operators' everyday logins invite people. Setup writes it.
+const InvitePolicy = "invite-people"
+
 // RoleName is the name of a role's policy and of its group.
 func RoleName(team, environment, role string) string {
 	return "team." + team + "." + environment + "." + role

@@ -56,6 +56,21 @@ func (s Scope) Command(format string, args ...string) string {
 	return Command(format, args...)
 }
 
+// AddEnvironment returns the step that gives OWNER/NAME an environment. A team's roles cover only
+// the team's environments, so the team must get it first.
+func AddEnvironment(service, environment string, teamLacksIt bool) string {
+	if teamLacksIt {
+		return "an admin can add it with '" + Command("team env add %s %s", path.Dir(service), environment) + "'"
+	}
+	return "an admin can add it with '" + Command("env init %s --env %s", service, environment) + "'"
+}
+
+// The ends of the denials that a caller with only team roles gets.
+const (
+	CanGiveYou    = " can give you"
+	AskAnOperator = "; ask an operator"
+)
+
 // suggestion matches a command in quotes, or one that follows a colon or begins a line, and ends
 // it. Within single quotes, a quote after a space begins an argument.
 var suggestion = lazyregexp.New(`(?m)'conclave (?: '[^'\n]*'|[^'\n])*'|` + "`conclave [^`\\n]*`" + `|"conclave [^"\n]*"|(?:^ *|: +)conclave [a-z].*$`)

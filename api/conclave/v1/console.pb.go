@@ -405,6 +405,8 @@ type PermissionsResponse struct {
 	Denials []string `protobuf:"bytes,2,rep,name=denials,proto3" json:"denials,omitempty"`
 	// For each check, in order: whether an approval would lift the denial.
 	NeedsApproval []bool `protobuf:"varint,3,rep,packed,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
+	// True if the caller has no permissions besides team roles. Otherwise absent.
+	OnlyTeamRoles *bool `protobuf:"varint,20,opt,name=only_team_roles,json=onlyTeamRoles,proto3,oneof" json:"only_team_roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,6 +460,13 @@ func (x *PermissionsResponse) GetNeedsApproval() []bool {
 		return x.NeedsApproval
 	}
 	return nil
+}
+
+func (x *PermissionsResponse) GetOnlyTeamRoles() bool {
+	if x != nil && x.OnlyTeamRoles != nil {
+		return *x.OnlyTeamRoles
+	}
+	return false
 }
 
 // RoutesRequest asks for descriptions of routes, at sys/internal/ui/routes.
@@ -817,11 +826,13 @@ const file_conclave_v1_console_proto_rawDesc = "" +
 	"\bstatuses\x18\v \x03(\tB\x04\xa8\xb2\x19\x01R\bstatuses\x12<\n" +
 	"\texception\x18\f \x01(\v2\x1e.conclave.v1.RotationExceptionR\texception\";\n" +
 	"\x12PermissionsRequest\x12%\n" +
-	"\x06checks\x18\x01 \x03(\tB\r\xa0\xb2\x19\x01\xa8\xb2\x19\x01ز\x19\xe8\aR\x06checks\"z\n" +
+	"\x06checks\x18\x01 \x03(\tB\r\xa0\xb2\x19\x01\xa8\xb2\x19\x01ز\x19\xe8\aR\x06checks\"\xbb\x01\n" +
 	"\x13PermissionsResponse\x12\x1c\n" +
 	"\x06caller\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x06caller\x12\x1e\n" +
 	"\adenials\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\adenials\x12%\n" +
-	"\x0eneeds_approval\x18\x03 \x03(\bR\rneedsApproval\")\n" +
+	"\x0eneeds_approval\x18\x03 \x03(\bR\rneedsApproval\x12+\n" +
+	"\x0fonly_team_roles\x18\x14 \x01(\bH\x00R\ronlyTeamRoles\x88\x01\x01B\x12\n" +
+	"\x10_only_team_roles\")\n" +
 	"\rRoutesRequest\x12\x18\n" +
 	"\x02at\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x02at\"\x83\x01\n" +
 	"\x0eRoutesResponse\x12\x1a\n" +
@@ -901,6 +912,7 @@ func file_conclave_v1_console_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_rotation_proto_init()
 	file_conclave_v1_console_proto_msgTypes[1].OneofWrappers = []any{}
+	file_conclave_v1_console_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

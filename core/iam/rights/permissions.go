@@ -1,7 +1,6 @@
 package rights
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,6 +34,9 @@ func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclave
 		return nil, fault.New(fault.Invalid, "specify at most %d checks", maxPaths)
 	}
 	out := &conclavev1.PermissionsResponse{Caller: id.Name}
+	if id.HasOnlyTeamRoles(state.Whole(call.Tx).View) {
+		out.OnlyTeamRoles = new(true)
+	}
 	for _, check := range in.Checks {
 		denial, needsApproval, err := s.denial(ctx, id, from, call, check)
 		if err != nil {
@@ -46,13 +48,9 @@ func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclave
 	return out, nil
 }
 
-// missingRole is empty unless a team role would allow the request.
-func (s *Store) missingRole(id *access.Caller, from string, call *engine.Call, capability policy.Capability, path string) string {
-	q := policy.Question{Path: path, Capability: capability, Now: call.Now}
-	if reason := id.ACL.Decide(&q).Reason; s.access.MissingRole == nil || from != "" || reason != policy.NoRule && reason != policy.NotGranted {
-		return ""
-	}
-	return s.access.MissingRole(state.Whole(call.Tx).View, id, q)
+// briefly has only the missing team role if there is one, because a control has little room.
+func (s *Store) briefly(id *access.Caller, v *state.View, q policy.Question, details string) string {
+	return strings.TrimSuffix(s.access.Denial(v, id, q, id.ACL.Decide(&q).Reason, details), "; "+details)
 }
 
 func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call *engine.Call, check string) (why string, needsApproval bool, _ error) {
@@ -80,7 +78,7 @@ func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call
 		return "", false, err
 	case why.Allowed:
 	case id.May(policy.Read, "sys/policies/why-self", call.Now):
-		return cmp.Or(s.missingRole(id, from, call, capability, path), why.Explanation), needsApproval, nil
+		return s.briefly(id, v, policy.Question{Path: from + path, Capability: capability, Now: call.Now}, why.Explanation), needsApproval, nil
 	default:
 		return fmt.Sprintf("no policy allows %s on %q", needed, path), false, nil
 	}
