@@ -230,6 +230,8 @@ func (w *world) send(by *scenario.Stage, verb engine.Verb, path string, in proto
 		w.leaked = w.leaked || strings.Contains(path, "/prod/") && out.Variable.GetKind() != ""
 	case *conclavev1.Nothing:
 		w.leaked = w.leaked || path == "sys/variables/shop/api/prod/annotate"
+	case *conclavev1.RenamedVariable:
+		w.leaked = true
 	case *conclavev1.PreviewChanges:
 		w.leaked = w.leaked || len(out.Changes.Changed) > 0
 	case *conclavev1.LeakReport:
@@ -330,6 +332,9 @@ var ways = map[string][][]step{
 	},
 	"read sys/variables/+/+":           {{`read sys/variables/shop/api {"compare": ["dev", "prod"]}`}},
 	"read sys/variables/+/+/+/history": {{"read sys/variables/shop/api/prod/history"}},
+	"write sys/services/+/+/rename-variable": {
+		{`write sys/services/shop/api/rename-variable {"name": "KEY", "new_name": "MINE", "environments": ["prod"]}`},
+	},
 	"write sys/variables/+/+/+/annotate": {
 		{`write sys/variables/shop/api/prod/annotate {"variable": "KEY", "note": "mine"}`},
 		{`write sys/variables/shop/api/prod/annotate {"variable": "KEY", "declared": "setting"}`},

@@ -64,6 +64,10 @@ var journeys = map[string]journey{
 		path: dev, input: renaming(protectedName, "OTHER_NAME", protectedValue),
 		environment: dev, name: "OTHER_NAME", store: "dev/config",
 	},
+	"declared rename": {
+		path: dev, input: rename(protectedName, "OTHER_NAME"),
+		environment: dev, name: "OTHER_NAME", store: "dev/config",
+	},
 	"schedule": {
 		path: rotations + protectedName + "/schedule", input: `{"rotator": "random", "every": "30d"}`,
 		environment: dev, name: protectedName, store: "dev/" + protectedName,

@@ -206,7 +206,7 @@ func (s *setup) allowInvitations(ctx context.Context) error {
 			return err
 		}
 	}
-	s.Printf("Gave the operators the policy %s, with which they invite people.", invitePolicy)
+	s.Printf("Allowed the operators to invite people.")
 	return nil
 }
 

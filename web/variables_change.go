@@ -50,26 +50,10 @@ type change struct {
 	typed any
 	// warnings are about the input.
 	warnings []string
-	// annotations give renamed variables their notes and declared kinds after the change.
-	annotations []fields
 	// done is set if the change only removes variables that are gone.
 	done bool
 	// next is the page that confirms the change. The default is the grid.
 	next string
-}
-
-// hideCredentials covers a credential that gets a new name and a new value, which the server cannot
-// recognize as renamed.
-func (c change) hideCredentials(plan *conclavev1.VariableChanges) {
-	isCredential := map[any]bool{}
-	for _, in := range c.annotations {
-		isCredential[in["variable"]] = in["declared"] == "credential"
-	}
-	for _, e := range entriesOf(plan) {
-		if isCredential[e.Name] && !e.Reference {
-			e.After = nil
-		}
-	}
 }
 
 func digestOf(shown ...any) string { return fmt.Sprintf("%x", sha256.Sum256(encode(shown))) }
@@ -93,7 +77,6 @@ func (r *request) reviewAndSave(e environment, form *view.Form, c change) error 
 	for i, note := range plan.Notes {
 		plan.Notes[i] = r.addressed(note)
 	}
-	c.hideCredentials(plan)
 	digest := digestOf(c.typed, entriesOf(plan), plan.Granted)
 	review := &view.Review{
 		Title: "Changes to " + e.title(), Blocks: append(warnings(c.warnings), changeView(plan, nil)...), Button: "Save to " + e.Name,
@@ -194,10 +177,8 @@ func (r *request) saveChange(e environment, c change) error {
 	if err != nil {
 		return err
 	}
-	for _, in := range c.annotations {
-		if _, err := r.send("write", "sys/variables/"+e.app()+"/annotate", in); err != nil {
-			r.frame.Warnings = append(r.frame.Warnings, fmt.Sprintf("%s did not keep its note or declared kind. %s", in["variable"], explain(err)))
-		}
+	if n := out.GetAddedCredentials(); n > 0 {
+		c.warnings = append(c.warnings, "hid "+plural(n, "new value")+" as credentials. An admin can mark a setting on the page of its variable.")
 	}
 	r.warn(append(c.warnings, out.Notes...))
 	return r.finish(nil, cmp.Or(c.next, e.service.link("show")), "%s: %s.", e.title(), summaryOf(out))

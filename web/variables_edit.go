@@ -36,6 +36,7 @@ type assignment struct {
 	From      string `json:"from,omitempty"`
 	File      *bool  `json:"file,omitempty"`
 	KeepValue bool   `json:"keep_value,omitempty"`
+	Renames   string `json:"renames,omitempty"`
 }
 
 func editorPage(r *request, e environment) (*view.Page, error) {
@@ -272,14 +273,6 @@ func (ed *editor) change() (change, error) {
 		if advice := capitalize(dotenv.Encrypted([]byte(row.Name + "=" + row.Value))); advice != "" && !slices.Contains(slices.Concat(ed.frame.Warnings, c.warnings), advice) {
 			c.warnings = append(c.warnings, advice)
 		}
-		if old := ed.env.variable(row.Was.Name); row.Name != row.Was.Name && old.GetNote()+old.GetDeclared() != "" {
-			annotation := fields{"variable": row.Name, "note": old.GetNote()}
-			if old.GetDeclared() != "" { // an empty one would remove what the server has carried over
-				annotation["declared"] = old.GetDeclared()
-			}
-			c.annotations = append(c.annotations, annotation)
-			warn(ed.proposes(ed.env), "does not get the annotations of "+row.Was.Name+" through a proposal, except that an unchanged credential stays one.")
-		}
 		set[row.Name] = v
 		delete(unset, row.Name)
 	}
@@ -294,6 +287,9 @@ func (ed *editor) assignmentOf(row view.Variable) (assignment, error) {
 		v.Value = strings.ReplaceAll(v.Value, "\n", "\r\n")
 	}
 	renamed := row.Name != row.Was.Name
+	if renamed && ed.layers.Entry(row.Was.Name).Is(reference.FromService) {
+		v.Renames = row.Was.Name
+	}
 	if row.File != row.Was.File || renamed && row.Was.Name != "" && row.File != ed.env.variable(row.Name).GetFile() {
 		v.File = &row.File
 	}
@@ -309,7 +305,7 @@ func (ed *editor) assignmentOf(row view.Variable) (assignment, error) {
 	case v.Reference && row.Value != "" && !strings.Contains(row.Value, "${"):
 		return v, fault.New(fault.Invalid, "%s has the type Reference, but no ${...}; select the type Text to store this value", row.Name)
 	case row.Empty, row.Value != "", row.Was.Value != "": // the person has entered the value, or has cleared the revealed one
-	case !renamed && row.Type == row.Was.Type && v.File != nil:
+	case row.Type == row.Was.Type && (v.Renames != "" || !renamed && v.File != nil):
 		v.KeepValue, v.Reference = true, false
 	default:
 		stored, err := ed.stored()

@@ -63,8 +63,8 @@ func TestCommandsAreRegular(t *testing.T) {
 			}
 		})
 	}
-	if leaves > 354 || len(cli.Overview) > 7 {
-		t.Errorf("the help has %d commands, and %d on its first page; want at most 354 and 7", leaves, len(cli.Overview))
+	if leaves > 355 || len(cli.Overview) > 7 {
+		t.Errorf("the help has %d commands, and %d on its first page; want at most 355 and 7", leaves, len(cli.Overview))
 	}
 }
 

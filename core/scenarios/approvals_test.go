@@ -59,6 +59,7 @@ var unprobed = map[string][]string{
 	"it returns only counts or keyed hashes": {"write sys/snapshot/verify", "write sys/audit-hash/*", "write sys/audit-sinks/+", "write sys/audit/*"},
 	"it opens nothing in a secrets engine":   {"read sys/apps/+/+/+", "write sys/apps/+/+/+", "read sys/apps/+/+/+/identities/+", "write sys/apps/+/+/+/identities/+", "write sys/mfa/validate", "write sys/enrollment/accept"},
 	"probeVariables tests settings and sets": {"read sys/variables/+/+/+/settings", "read sys/variables/+/+/+/includes", "write sys/variables/+/+/+/includes", "delete sys/variables/+/+/+/includes"},
+	"probeVariables tests renames":           {"write sys/services/+/+/rename-variable"},
 	"probeVariables tests previews":          {"read sys/variables/+/+/+/previews", "write sys/variables/+/+/+/previews/+", "delete sys/variables/+/+/+/previews/+"},
 	"probeVariables tests it":                {"read sys/variables", "read sys/variables/+/+", "read sys/variables/+/+/+", "read sys/variables/+/+/+/variables/+", "read sys/variables/+/+/+/history", "write sys/variables/+/+/+/leaked", "write sys/variables/+/+/+/annotate"},
 }
@@ -139,6 +140,7 @@ func probeVariables(t *testing.T) {
 	s.Rejects(engine.Write, service+"/prod/includes", `{"sets": []}`, "requires approval")
 	s.Rejects(engine.Delete, service+"/prod/includes", "", "requires approval")
 	s.Rejects(engine.Write, service+"/prod", set, "requires approval")
+	s.Rejects(engine.Write, "sys/services/web/orders/rename-variable", `{"name": "KEY", "new_name": "NEW", "environments": ["prod"]}`, "requires approval")
 	s.Rejects(engine.Write, service+"/prod/leaked", `{"names": ["KEY"], "dry_run": true}`, "requires approval")
 	s.Rejects(engine.Write, service+"/dev", `{"from": "prod", "promote": "KEY"}`, "requires approval")
 	s.Rejects(engine.Read, service+"/prod/history", "", "requires approval")

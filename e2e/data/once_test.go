@@ -122,7 +122,7 @@ const again = `auth disable, auth enable, auth list, breakglass accept, breakgla
 	breakglass verify, breakglass withdraw, completion bash, completion fish, completion powershell, completion zsh, database config,
 	database creds, database health, database reset, database role, database rotate, database rotate-root, database static-role, dev, help,
 	env annotate, env include, env inspect, env leaked, env previews, env rotate, env schedule,
-	env diff, env export, env find, env get, env history, env import, env init, env list, env promote, env rollback, env rollout, env services, env set, env unset,
+	env diff, env export, env find, env get, env history, env import, env init, env list, env promote, env rename, env rollback, env rollout, env services, env set, env unset,
 	import vault, kv copy, kv delete, kv destroy, kv diff, kv edit, kv get, kv list, kv metadata get, kv metadata purge, kv metadata put,
 	kv move, kv patch, kv put, kv readers, kv restore, kv rollback, kv search, kv undelete, kv watch, lease list, lease show, lease renew,
 	lease revoke, logout, mount disable, mount enable, mount list, namespace create, namespace list,

@@ -47,7 +47,8 @@ type Reader func(path string, in map[string]any, out proto.Message) error
 type Inbox struct {
 	// Items wait for the caller, and ForOthers only for other people.
 	Items, ForOthers []Item
-	// Denied names the kinds that the caller cannot list here, in the plural.
+	// Denied names the kinds that the caller cannot list here, in the plural. It is empty for a
+	// caller with only team roles, whom the other kinds do not concern.
 	Denied []string
 	// Failures has an error for each kind that is incomplete.
 	Failures []error
@@ -75,10 +76,12 @@ func List(read Reader) (all Inbox) {
 	for _, s := range sources {
 		paths = append(paths, s.paths...)
 	}
-	denied := deniedPaths(read, "read", paths)
+	denied, isMember := deniedPaths(read, "read", paths)
 	for _, s := range sources {
 		if slices.ContainsFunc(s.paths, func(path string) bool { return denied[path] }) {
-			all.Denied = append(all.Denied, s.noun)
+			if !isMember {
+				all.Denied = append(all.Denied, s.noun)
+			}
 			continue
 		}
 		for in := (map[string]any{"limit": 1000}); in["after"] != ""; {
@@ -102,7 +105,7 @@ func (all *Inbox) add(read Reader, items []Item) {
 			paths = append(paths, x.approval)
 		}
 	}
-	denied := deniedPaths(read, "update", paths)
+	denied, _ := deniedPaths(read, "update", paths)
 	for _, x := range items {
 		if x.approval == "" || denied[x.approval] {
 			all.ForOthers = append(all.ForOthers, x)
@@ -121,8 +124,8 @@ func (all Inbox) NotCovered() string {
 }
 
 // deniedPaths returns none if the check fails. Each request then reports its own cause.
-func deniedPaths(read Reader, capability string, paths []string) map[string]bool {
-	denied := map[string]bool{}
+func deniedPaths(read Reader, capability string, paths []string) (denied map[string]bool, hasOnlyTeamRoles bool) {
+	denied = map[string]bool{}
 	for paths := range slices.Chunk(paths, 200) {
 		var checks []string
 		for _, path := range paths {
@@ -132,13 +135,14 @@ func deniedPaths(read Reader, capability string, paths []string) map[string]bool
 		if read("sys/internal/ui/permissions", map[string]any{"checks": checks}, out) != nil || len(out.Denials) != len(checks) {
 			continue
 		}
+		hasOnlyTeamRoles = out.GetOnlyTeamRoles()
 		for i, why := range out.Denials {
 			// An approval that itself needs approval still waits for the caller.
 			held := capability == "update" && i < len(out.NeedsApproval) && out.NeedsApproval[i]
 			denied[paths[i]] = why != "" && !held
 		}
 	}
-	return denied
+	return denied, hasOnlyTeamRoles
 }
 
 func orders(read Reader, in map[string]any) (items []Item, next string, err error) {

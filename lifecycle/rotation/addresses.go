@@ -271,6 +271,24 @@ func (s *Store) AddressObstacle(call *engine.Call) (string, error) {
 	return t.addressObstacle()
 }
 
+// AddressesInUse describes what the database schedule of a secret finds in the variables, without
+// their names.
+func (s *Store) AddressesInUse(call *engine.Call) ([]string, error) {
+	t, err := s.scheduled(call)
+	if err != nil || t.Deleted {
+		return nil, err
+	}
+	c, err := t.coverage()
+	all := []string{fmt.Sprint(len(c.unverified), len(c.undecided), c.obstacle(false) != "")}
+	for _, u := range c.uses {
+		if u.address != nil {
+			all = append(all, describeAddress(u.address)+" "+u.address.Tls)
+		}
+	}
+	slices.Sort(all)
+	return all, err
+}
+
 // DescribeAddresses returns those that a schedule permits.
 func DescribeAddresses(s *conclavev1.RotationSchedule) (all []string) {
 	for _, a := range s.Addresses {

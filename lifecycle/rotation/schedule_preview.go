@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -37,10 +39,13 @@ func (t *secretTx) previewSchedule(how Start, before *conclavev1.RotationSchedul
 	}
 	p.say(random, "%s gets a random value of the same length and encoding. No issuer is told, and data that the old value has encrypted becomes unreadable.", s.Name)
 	p.say(!IsDatabase(s.Rotator) && !random, "The script %s issues a new value, and revokes the old one.", s.Rotator)
-	p.say(true, "The value is stored in %s#%s.", t.Path, s.Field)
+	isInUsualPlace := strings.HasSuffix(t.Path, "/"+s.App+"/"+s.Name) && s.Field == "value"
+	p.say(!isInUsualPlace, "The value is stored in %s#%s.", t.Path, s.Field)
 	p.say(arguments != "", "Arguments:%s", arguments)
 	p.say(how.Here, "Your command takes the steps of this rotation.")
-	p.say(s.Worker != "", "The workers are the programs of %s with the identity %s.", s.Worker, cmp.Or(s.Identity, "default"))
+	usesTokens := s.Identity == enrolltoken.TokenIdentity
+	p.say(s.Worker != "" && usesTokens, "The programs that have a service token of %s (%s) take the steps.", path.Dir(s.Worker), path.Base(s.Worker))
+	p.say(s.Worker != "" && !usesTokens, "The workers are the programs of %s with the identity %s.", s.Worker, cmp.Or(s.Identity, "default"))
 	p.say(t.r.Compromised, "The value has leaked, so it gets no grace period: all programs restart at once, and their logins fail until then.")
 	p.say(how.OnlySave && t.Compromised != nil && t.r.Id == "", "The value has leaked, and saving does not replace it; run '%s' next.", Command(s))
 	p.say(t.r.Id != "" && t.r.Step != stepCreate, "A rotation is already in progress, and continues.")

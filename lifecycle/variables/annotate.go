@@ -12,7 +12,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
-// permitAnnotation treats a declaration that can stop reminders like a write of public_fields.
+// permitSettings treats a declaration that can stop reminders like a write of public_fields.
+func (r *request) permitSettings(c config, names string) error {
+	public := &conclavev1.CustomMetadata{Fields: map[string]string{class.PublicKey: names}, Merge: true}
+	return r.imply(impact.Relabel, c, engine.Write, "metadata", &conclavev1.WriteMetadataRequest{Metadata: &conclavev1.Metadata{CustomMetadata: public}})
+}
+
 func (r *request) permitAnnotation(in *conclavev1.AnnotateVariableRequest) (config, error) {
 	c, err := r.find(r.call.Param("environment"))
 	if err != nil {
@@ -20,8 +25,7 @@ func (r *request) permitAnnotation(in *conclavev1.AnnotateVariableRequest) (conf
 	}
 	lowers := in.Declared != nil && *in.Declared != "credential"
 	if lowers {
-		public := &conclavev1.CustomMetadata{Fields: map[string]string{class.PublicKey: in.Variable}, Merge: true}
-		err = r.imply(impact.Relabel, c, engine.Write, "metadata", &conclavev1.WriteMetadataRequest{Metadata: &conclavev1.Metadata{CustomMetadata: public}})
+		err = r.permitSettings(c, in.Variable)
 	}
 	if err == nil && (in.Note != nil || !lowers) {
 		err = r.imply(impact.Change, c, engine.Write, "data", &conclavev1.PutRequest{Value: &conclavev1.Value{Kind: &conclavev1.Value_Object{Object: []byte("{}")}}})

@@ -41,8 +41,8 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 		switch {
 		case err != nil:
 			return err
-		case v.MustBeNew && old.isSet():
-			return fault.New(fault.AlreadyExists, "%s already has the variable %s; edit it, or choose another name", c, v.Name)
+		case v.MustBeNew && old.isSet() && v.Renames == nil:
+			return errExists(c, v.Name)
 		case in.KeepReferences && old.reference != nil:
 			skipped = append(skipped, v.Name+", which is a reference; '"+c.scope().Command("env set %s", v.Name)+"' replaces it")
 			continue
@@ -68,7 +68,7 @@ func (r *request) assign(c config, before, after set, in *conclavev1.ChangeVaria
 		switch next.file = *cmp.Or(v.File, &old.file); {
 		case !next.file && next.comesFrom(reference.Token):
 			return invalid("%s has an identity token, and each new token would restart the program; make it a file with --file", v.Name)
-		case next.file && v.File == nil:
+		case next.file && v.File == nil && !v.KeepValue:
 			r.notes = append(r.notes, v.Name+" stays a file, and the value is its contents; --file=false makes it an ordinary variable")
 		}
 		after[v.Name] = next

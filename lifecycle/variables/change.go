@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -32,6 +31,10 @@ type change struct {
 	conflicts, leaked []string
 	// credentials name the variables that the change declares credentials.
 	credentials []string
+	// kept has the variables whose text a rename has taken from stored ones.
+	kept map[string]bool
+	// moved has the notes and the declared settings of renamed variables.
+	moved []*conclavev1.AnnotateVariableRequest
 	// unfit says why "conclave run" could not pass a changed variable to a program.
 	unfit   map[string]error
 	effects []effect
@@ -69,7 +72,11 @@ func check(in *conclavev1.ChangeVariablesRequest) error {
 }
 
 func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
-	c, err := r.find(r.call.Param("environment"))
+	return r.planIn(r.call.Param("environment"), in)
+}
+
+func (r *request) planIn(environment string, in *conclavev1.ChangeVariablesRequest) (*change, error) {
+	c, err := r.find(environment)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +100,7 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 	if err := r.keepScheduled(c, before, after, in); err != nil {
 		return nil, err
 	}
-	p := &change{config: c, before: before, after: after, VariableChanges: compare(before, after)}
+	p := &change{config: c, before: before, after: after, VariableChanges: compare(before, after), kept: r.kept}
 	p.ValueVersion = r.restored
 	p.Version, p.writes = r.versionOf(c), gone || len(namesIn(p.VariableChanges)) > 0
 	if p.conflicts, err = r.changedSince(c, namesIn(p.VariableChanges), before, in.BaseVersion); err == nil && !in.Describe {
@@ -106,6 +113,9 @@ func (r *request) plan(in *conclavev1.ChangeVariablesRequest) (*change, error) {
 		return nil, invalid("%s would have %d variables, and the limit is %d; unset some, or add fewer", c, len(after), maxNames)
 	}
 	if err := r.carryKinds(p, in); err != nil {
+		return nil, err
+	}
+	if err := r.carryAnnotations(p, in); err != nil {
 		return nil, err
 	}
 	var literals []byte
@@ -139,13 +149,17 @@ func (r *request) apply(c config, before set, in *conclavev1.ChangeVariablesRequ
 	if in.Restore != "" {
 		return r.restore(c, before, in.Restore, in.RestoreVersion)
 	}
-	after = maps.Clone(before)
+	moved, err := r.rename(c, before, in)
+	if err != nil {
+		return nil, err
+	}
+	after = maps.Clone(moved)
 	for _, name := range in.Unset {
 		if delete(after, name); !before[name].isSet() {
 			return nil, cmp.Or[error](r.errIncluded(c, name), fault.New(fault.NotFound, "%s has no variable or shared set %.80q; see '%s'", c, name, c.scope().Command("env list")))
 		}
 	}
-	if err := r.assign(c, before, after, in); err != nil {
+	if err := r.assign(c, moved, after, in); err != nil {
 		return nil, err
 	}
 	if len(in.Include) > 0 {
@@ -157,41 +171,6 @@ func (r *request) apply(c config, before set, in *conclavev1.ChangeVariablesRequ
 		err = r.promote(c, after, in)
 	}
 	return after, err
-}
-
-func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRequest) error {
-	if r.proposed != nil {
-		maps.Copy(after, setOf(r.proposed.Promoted))
-		return nil
-	}
-	from, err := r.find(in.From)
-	if err != nil {
-		return err
-	}
-	if err := r.checkRequirements(from, to); err != nil {
-		return err
-	}
-	source, err := r.read(from, 0)
-	if err != nil {
-		return err
-	}
-	for _, name := range in.Promote {
-		v := source[name]
-		if !v.isSet() {
-			return cmp.Or[error](r.errIncluded(from, name), fault.New(fault.NotFound, "%s has no variable %s; see '%s'", from, name, from.scope().Command("env list")))
-		}
-		if i := slices.IndexFunc(v.reference.GetParts(), func(p *conclavev1.ReferencePart) bool { return p.Path != "" }); i >= 0 {
-			environment := path.Base(to.app)
-			target := strings.NewReplacer("/"+in.From+"/", "/"+environment+"/", "."+in.From+".", "."+environment+".").Replace(reference.Target(v.reference.Parts[i]))
-			if role, _, _ := strings.Cut(target, "#"); v.reference.Parts[i].Kind != "" {
-				return invalid("%s comes from a role of %s; run \"%s\", or use that role with --ref", name, in.From, to.scope().Command("env set %s --from %s", name, role))
-			}
-			return invalid("%s refers to a secret of %s; write its text with the target ${%s}, and pass it to '%s'",
-				name, in.From, target, to.scope().Command("env set --ref %s", name))
-		}
-		after[name] = v
-	}
-	return r.checkBase(from, in.Promote, source, in.FromVersion)
 }
 
 // checkCollisions looks only at new names, so that an old mistake blocks no other change.
@@ -245,8 +224,20 @@ func (s *Store) change(_ context.Context, call *engine.Call, in *conclavev1.Chan
 	return p.VariableChanges, r.execute(p, in)
 }
 
-// execute makes a planned change. A dry run makes it in a transaction that is discarded.
-func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err error) {
+// execute is store with the names of the variables in the audit record.
+func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) error {
+	if err := r.store(p, in); err != nil || in.DryRun {
+		return err
+	}
+	r.call.AuditList("variables_added", p.Added)
+	r.call.AuditList("variables_changed", p.Changed)
+	r.call.AuditList("variables_removed", p.Removed)
+	r.call.AuditList("variables_declared_credentials", p.credentials)
+	return nil
+}
+
+// store makes a planned change. A dry run makes it in a transaction that is discarded.
+func (r *request) store(p *change, in *conclavev1.ChangeVariablesRequest) (err error) {
 	if in.DryRun {
 		r.tx = r.tx.View.Begin(true)
 	}
@@ -269,7 +260,10 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 		err = cmp.Or(r.findUnfit(p), r.findEffects(p))
 	}
 	if err == nil && p.writes {
-		err = cmp.Or(r.checkEffects(p), r.checkSchedules(p))
+		err = cmp.Or(r.checkEffects(p), r.checkSchedules(p), r.checkRenames(p))
+	}
+	if err == nil && in.KeepReferences && len(in.Set) > 0 {
+		err = r.countCredentials(p)
 	}
 	if err != nil {
 		return err
@@ -285,11 +279,17 @@ func (r *request) execute(p *change, in *conclavev1.ChangeVariablesRequest) (err
 		p.Version++
 	}
 	r.call.Facts = append(r.call.Facts, inner.Facts...)
-	r.call.AuditList("variables_added", p.Added)
-	r.call.AuditList("variables_changed", p.Changed)
-	r.call.AuditList("variables_removed", p.Removed)
-	r.call.AuditList("variables_declared_credentials", p.credentials)
 	return nil
+}
+
+// countCredentials tells an import how many values it has hidden.
+func (r *request) countCredentials(p *change) error {
+	k, err := r.kindsOf(p.config)
+	hidden := slices.DeleteFunc(slices.Clone(p.Added), func(name string) bool { return !k.hasCredential(name, p.after[name]) })
+	if len(hidden) > 0 {
+		p.AddedCredentials = new(uint32(len(hidden)))
+	}
+	return err
 }
 
 // warningNotes has the main warnings of a view, for a response without one.

@@ -114,7 +114,7 @@ func (r *request) noteOwnEffect(p *change, x effect, changed map[string]bool) er
 	unguarded, err := r.query().UnguardedTargets(x.place(), written)
 	r.notes = append(r.notes, unguarded...)
 	if len(x.before.Sets) == 0 && len(x.after.Sets) > 0 {
-		r.notes = append(r.notes, "the AWS API cannot deliver shared sets, so its clients can no longer read these variables")
+		r.notes = append(r.notes, "a program that uses Conclave in place of AWS Secrets Manager cannot get shared sets, and can no longer read these variables")
 	}
 	return err
 }

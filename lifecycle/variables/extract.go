@@ -66,7 +66,7 @@ func (r *request) planRotation(in *conclavev1.WriteScheduleRequest) (*schedulePl
 	case !proto.Equal(in, withoutSettings):
 		err = invalid("a rotation takes no settings; save them with '%s', and then rotate", save)
 	case s.Rotator == "":
-		err = fault.New(fault.Precondition, "%s has no schedule; save how it is rotated with '%s', and then rotate", p.variable.Name, save)
+		err = fault.New(fault.Precondition, "%s has no schedule; save one first, as 'conclave env schedule --help' describes", p.variable.Name)
 	case s.Rotator == rotation.Random && in.Here:
 		err = invalid("random runs in the cluster; omit --here")
 	case s.Worker != "":

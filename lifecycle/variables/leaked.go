@@ -81,7 +81,7 @@ func (s *Store) leaked(ctx context.Context, call *engine.Call, in *conclavev1.Le
 		return nil, err
 	}
 	if allowed, path := r.mayChangeMark(home, in.Undo); !allowed {
-		return nil, fault.New(fault.Denied, "permission denied: no policy allows %s on %q", policy.Update, path)
+		return nil, s.Policies.Lacks(r.tx.View, r.caller, policy.Question{Path: path, Capability: policy.Update, Now: call.Now})
 	}
 	if err := l.findCopies(ctx); err != nil {
 		return nil, err

@@ -88,6 +88,9 @@ func (r *request) draft(request *conclavev1.ProposeVariablesRequest) (*change, e
 	if p.VariableChanges = compare(p.before, p.after); len(namesIn(p.VariableChanges)) == 0 {
 		return nil, invalid("there is nothing to propose, because nothing would change, or an import skips references and files; use '%s'", c.scope().Command("env set NAME --propose REASON"))
 	}
+	if in.From != "" && len(r.promoted) == 0 {
+		return nil, invalid("none of the variables can be copied; propose the other changes without the promotion")
+	}
 	return p, checkCollisions(p.after, p.Added)
 }
 
@@ -134,6 +137,7 @@ func (r *request) record(p *change, in *conclavev1.ChangeVariablesRequest) (*pee
 	}
 	p.Version, p.Notes = r.versionOf(p.config), r.notes
 	out := &peerv1.ProposedChange{Change: proto.CloneOf(in), Input: p.VariableChanges, Replaces: map[string][]byte{}}
+	out.Change.Promote = r.promoted
 	out.Change.RejectSkips = false // a reviewer must be able to open the proposal, and sees what it skips
 	present, err := r.load(p.config, 0)
 	for name, v := range present {

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/approval"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -26,7 +27,7 @@ func (r *request) checkRequirements(from, to config) error {
 		return err
 	}
 	return fault.New(fault.Precondition, "%s requires approval, and its values would lose that in %s; give %[2]s its own values, "+
-		"or the same requirement with 'conclave approval require %[3]s'", from, to, to.path())
+		"or the same requirement with 'conclave approval require %[3]s'", from, to, advice.Quote(to.path()))
 }
 
 func (k kinds) declaresCredential(name string) bool { return k[name] == string(reference.Credential) }
@@ -54,7 +55,7 @@ func (k kinds) with(credentials []string) kinds {
 // carryKinds sets p.credentials. It carries no declared setting, because that needs the permission
 // to relabel.
 func (r *request) carryKinds(p *change, in *conclavev1.ChangeVariablesRequest) error {
-	if len(p.Changed)+len(p.Removed)+len(in.Promote) == 0 {
+	if len(p.Changed)+len(p.Removed)+len(r.promoted) == 0 {
 		return nil
 	}
 	k, err := r.kindsOf(p.config)
@@ -66,7 +67,7 @@ func (r *request) carryKinds(p *change, in *conclavev1.ChangeVariablesRequest) e
 		return err
 	}
 	atSource = atSource.with(r.proposed.GetCredentials())
-	promoted := slices.DeleteFunc(slices.Clone(in.Promote), func(name string) bool { return !atSource.declaresCredential(name) })
+	promoted := slices.DeleteFunc(slices.Clone(r.promoted), func(name string) bool { return !atSource.declaresCredential(name) })
 	p.credentials = slices.DeleteFunc(append(promoted, p.renamedCredentials(k)...), k.declaresCredential)
 	return nil
 }
@@ -92,12 +93,12 @@ func (p *change) renamedCredentials(k kinds) (names []string) {
 	return names
 }
 
-// declare stores p.credentials, after the variables are written.
+// declare stores p.moved and p.credentials, after the variables are written.
 func (p *change) declare(call *engine.Call) error {
-	if len(p.credentials) == 0 {
+	if len(p.moved)+len(p.credentials) == 0 {
 		return nil
 	}
-	var all []*conclavev1.AnnotateVariableRequest
+	all := slices.Clone(p.moved)
 	for _, name := range p.credentials {
 		all = append(all, &conclavev1.AnnotateVariableRequest{Variable: name, Declared: new(string(reference.Credential))})
 	}

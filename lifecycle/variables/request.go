@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/netip"
 	"path"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -35,6 +36,12 @@ type request struct {
 	notes    []string
 	// assigned are the values that the request sets, with references in place of From.
 	assigned []*conclavev1.VariableValue
+	// renamed has the new name of each renamed variable.
+	renamed map[string]string
+	// kept becomes change.kept.
+	kept map[string]bool
+	// promoted names the variables that a promotion copies, without those that it skips.
+	promoted []string
 	// replacesSets removes the sets that the request does not include.
 	replacesSets bool
 	// restored is the version from which a variable is rolled back.
@@ -120,14 +127,15 @@ func (r *request) find(environment string) (config, error) {
 			return c, nil
 		}
 	}
-	team, _ := teams.Find(r.tx.View, owner)
+	team, hasTeam := teams.Find(r.tx.View, owner)
 	c := config{app: id, mountPath: cmp.Or(team.Mount, "secret")}
 	if r.call.Route.Open && !r.may(policy.Read, c.in("subkeys")) {
 		if err := r.imply(impact.Reveal, c, engine.Read, "data", new(conclavev1.GetRequest)); err != nil {
 			return c, err
 		}
 	}
-	return c, fault.New(fault.NotFound, "%s does not exist; create it with '%s'", c, advice.Command("env init %s --env %s", path.Dir(id), environment))
+	teamLacksIt := hasTeam && !slices.Contains(team.Environments, environment)
+	return c, fault.New(fault.NotFound, "%s does not exist; %s", c, advice.AddEnvironment(path.Dir(id), environment, teamLacksIt))
 }
 
 // sibling returns another environment of a config's service. It has no mount if it does not exist.

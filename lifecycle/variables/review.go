@@ -130,7 +130,7 @@ func (x review) reveal(call *engine.Call, names []string) {
 	var revealed []string
 	for _, e := range x.plan.View.Entries {
 		before, text := x.plan.before[e.Name], x.plan.after[e.Name].verbatim()
-		supplied := e.Action != "remove" && (text != before.verbatim() || e.Reference != (before.reference != nil))
+		supplied := e.Action != "remove" && !x.plan.kept[e.Name] && (text != before.verbatim() || e.Reference != (before.reference != nil))
 		keepsURL := func(v *conclavev1.VariableValue) bool { return v.Name == e.Name && v.From != "" && v.Value == "" }
 		if supplied && !slices.ContainsFunc(x.in.Set, keepsURL) && e.GetAfter() != text && (e.Reference || slices.Contains(names, e.Name)) {
 			e.After, revealed = &text, append(revealed, e.Name)

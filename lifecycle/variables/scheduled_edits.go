@@ -37,6 +37,8 @@ func (r *request) keepScheduled(c config, before, after set, in *conclavev1.Chan
 		switch {
 		case in.Rollback != 0 && (isBound || after[name].isSet()):
 			after[name], r.notes = before[name], append(r.notes, name+" keeps its reference, because a rotation replaces its earlier values")
+		case isBound && r.renamed[name] != "":
+			return errScheduled(name, s)
 		case isBound:
 			return fault.New(fault.Precondition, "a schedule rotates %s. To edit it, keep ${%s} and its other references: %s. "+
 				"To replace it, an admin must first run '%s --stop'", name, reference.Target(part), c.editAdvice(name), rotation.ScheduleCommand(s))
@@ -64,6 +66,9 @@ func (r *request) notePostponed(targets []reference.Place) error {
 		}
 		if record == nil || record.Stopped || r.query().MayRead(at) != nil {
 			continue
+		}
+		if err := r.checkRenamedAddress(at, record.Settings); err != nil {
+			return err
 		}
 		obstacle, err := r.rotations.AddressObstacle(r.callAbout(at))
 		if err != nil {

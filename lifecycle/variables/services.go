@@ -60,7 +60,7 @@ func (r *request) describe(c config, withNames bool) *conclavev1.ServiceEnvironm
 		e.Unknown = "its mount no longer exists"
 		return e
 	case !r.maySeeNames(c):
-		e.Unknown = "you cannot read " + c.in("subkeys")
+		e.Unknown = "you have no permission to see its variables"
 		return e
 	}
 	capability := policy.Update

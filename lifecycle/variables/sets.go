@@ -120,7 +120,7 @@ func (r *request) findSet(c config, name string) (reference.Place, error) {
 	case !strings.HasPrefix(name, owner+"/"):
 		return place, invalid("name a shared set of the same team, such as %s/common", owner)
 	case !variables.IsSet(v, id):
-		return place, fault.New(fault.NotFound, "%.80q is no shared set with the environment %s; an admin creates one with 'conclave env init %s/NAME --shared'", name, environment, owner)
+		return place, fault.New(fault.NotFound, "%.80q is no shared set with the environment %s; an admin creates one with 'conclave env init %s/NAME --shared'", name, environment, advice.Quote(owner))
 	}
 	r.tx.Guard(variables.AppsPrefix + id)
 	return place, nil

@@ -52,7 +52,7 @@ func (s *Store) Domain() domain.Domain {
 			AffectingFound(impact.Reveal, subjectsOf(s, (*request).inspected)).
 			Disclosing("Says which secrets have the same value. Compares only those that the caller can read without approval."),
 		engine.Handle(engine.Write, environment, "set, unset, promote or roll back variables", s.change).
-			AffectingFound(impact.Reveal|impact.Change, subjectsOf(s, (*request).plan)).
+			AffectingFound(impact.Reveal|impact.Change|impact.Relabel, subjectsOf(s, (*request).plan)).
 			Disclosing("Copies variables between environments, says which values differ, and shows settings. Requires reading both secrets."),
 		engine.Handle(engine.Write, environment+"/proposals", "propose a change of variables to the environment's developers and admins", s.propose).
 			AffectingFound(impact.Reveal|impact.Probe, subjectsOf(s, (*request).draft)).
@@ -61,7 +61,7 @@ func (s *Store) Domain() domain.Domain {
 			AffectingFound(impact.Reveal|impact.Change, subjectsOf(s, (*request).planReview)).
 			Disclosing("Returns settings, and on request the proposed credentials. Requires being a reviewer who can read and write the secret."),
 		engine.Handle(engine.Write, environment+"/proposals/{id}/apply", "apply a proposal with the caller's permissions", s.applyProposal).
-			AffectingFound(impact.Reveal|impact.Change, subjectsOf(s, (*request).planApplication)).
+			AffectingFound(impact.Reveal|impact.Change|impact.Relabel, subjectsOf(s, (*request).planApplication)).
 			Disclosing("Says which proposed values differ. Requires being a reviewer who can read and write the secret."),
 		engine.Handle(engine.Read, environment+"/history", "list which variables each version changed", s.readHistory).
 			AffectingFound(impact.Reveal, subjectsOf(s, (*request).history)).
@@ -70,7 +70,7 @@ func (s *Store) Domain() domain.Domain {
 			AffectingFound(impact.Reveal|impact.Change|impact.Relabel, subjectsOf(s, (*request).permitAnnotation)).
 			Disclosing("Says whether a variable exists. Requires reading its secret or its subkeys."),
 	}
-	routes = slices.Concat(routes, s.previewRoutes(), s.setRoutes())
+	routes = slices.Concat(routes, s.previewRoutes(), s.setRoutes(), s.renameRoutes())
 	for i := range routes {
 		routes[i].Open = true
 	}

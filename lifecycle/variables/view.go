@@ -106,13 +106,21 @@ func (r *request) viewRequest(p *change, in *conclavev1.ChangeVariablesRequest, 
 	if err != nil {
 		return nil, err
 	}
-	promoted, requested := access.Sorted(in.Promote), append([]string{in.Restore}, in.Promote...)
+	promoted, requested := access.Sorted(r.promoted), append([]string{in.Restore}, r.promoted...)
 	for _, v := range r.assigned {
 		requested = append(requested, v.Name)
 	}
 	view := viewOf(p.VariableChanges, slices.DeleteFunc(requested, func(name string) bool { return !p.after[name].isSet() }), k, p.before, p.after)
+	former := map[string]string{}
+	for old, name := range r.renamed {
+		former[name] = old
+	}
 	for _, e := range view.Entries {
-		if _, isPromoted := slices.BinarySearch(promoted, e.Name); isPromoted {
+		if old := former[e.Name]; old != "" {
+			if e.Origin = old; k.show(old, p.before[old]) == nil && !e.Reference {
+				e.After = nil
+			}
+		} else if _, isPromoted := slices.BinarySearch(promoted, e.Name); isPromoted {
 			e.Origin = in.From
 			if atSource[e.Name] != "" && !k.declaresCredential(e.Name) {
 				e.After = atSource.show(e.Name, p.after[e.Name])
@@ -131,6 +139,11 @@ func (r *request) addView(p *change, in *conclavev1.ChangeVariablesRequest) erro
 		return err
 	}
 	k = k.with(p.credentials)
+	for _, moved := range p.moved {
+		if moved.Declared != nil && !slices.Contains(p.credentials, moved.Variable) {
+			k[moved.Variable] = *moved.Declared
+		}
+	}
 	if p.View, err = r.viewRequest(p, in, k); err != nil {
 		return err
 	}
@@ -165,7 +178,11 @@ func (p *change) addWarnings(e *conclavev1.ChangeEntry, k kinds, users []string)
 	}
 	if after.reference != nil {
 		for _, g := range grantsFor([]*conclavev1.Reference{after.reference}) {
-			warn(slices.Contains(p.Granted, g.Path), "grants", "gives the service access to "+g.Path)
+			target := g.Path
+			if reference.IsInclusion(after.reference) {
+				target = "the shared set " + e.Name
+			}
+			warn(slices.Contains(p.Granted, g.Path), "grants", "gives the service access to "+target)
 		}
 	}
 	if e.Action == "unchanged" {

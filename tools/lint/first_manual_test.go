@@ -15,8 +15,9 @@ import (
 var (
 	// laterTerm matches concepts and spellings that belong to the rest of the manual.
 	laterTerm = regexp.MustCompile(`(?i)\b(apps?|identity|identities|contexts?|polic(y|ies)|mounts?|leases?|namespaces?|kv|enroll\w*|entity|owner)\b`)
-	// notATerm matches link targets, a released file name, and a term of Infisical.
-	notATerm = regexp.MustCompile(`\]\([^)]*\)|\.conclave-app\.toml|\| Machine identity \|`)
+	// notATerm matches link targets, a released file name, a term of Infisical, and the flag of
+	// an operator.
+	notATerm = regexp.MustCompile(`\]\([^)]*\)|\.conclave-app\.toml|\| Machine identity \||--context ops`)
 )
 
 func TestFirstManualHasFewTermsAndWords(t *testing.T) {

@@ -241,8 +241,10 @@ type VariableValue struct {
 	From string `protobuf:"bytes,30,opt,name=from,proto3" json:"from,omitempty"`
 	// Whether programs receive the path of a file with the value. If absent, the variable stays as it is.
 	File *bool `protobuf:"varint,31,opt,name=file,proto3,oneof" json:"file,omitempty"`
-	// Whether the variable keeps its value, so that only file changes.
-	KeepValue     bool `protobuf:"varint,32,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
+	// Whether the variable keeps its value, so that only file or its name changes.
+	KeepValue bool `protobuf:"varint,32,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
+	// The present name of the variable. Its note and kind, and the environment's references to it, move to the new name.
+	Renames       *string `protobuf:"bytes,33,opt,name=renames,proto3,oneof" json:"renames,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +328,13 @@ func (x *VariableValue) GetKeepValue() bool {
 	return false
 }
 
+func (x *VariableValue) GetRenames() string {
+	if x != nil && x.Renames != nil {
+		return *x.Renames
+	}
+	return ""
+}
+
 // ChangeVariablesRequest changes some variables of an environment, and keeps the others.
 type ChangeVariablesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -347,7 +356,7 @@ type ChangeVariablesRequest struct {
 	Sensitivity string `protobuf:"bytes,8,opt,name=sensitivity,proto3" json:"sensitivity,omitempty"`
 	// Whether to return the result without changing anything.
 	DryRun bool `protobuf:"varint,9,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Whether set skips the variables that are references, with a note.
+	// Whether set skips the variables that are references, and promote those that it cannot copy, with a note.
 	KeepReferences bool `protobuf:"varint,10,opt,name=keep_references,json=keepReferences,proto3" json:"keep_references,omitempty"`
 	// The version of the other environment that the caller has seen. A promotion fails if one of its variables has changed there since.
 	FromVersion *uint32 `protobuf:"varint,11,opt,name=from_version,json=fromVersion,proto3,oneof" json:"from_version,omitempty"`
@@ -541,8 +550,10 @@ type VariableChanges struct {
 	ProposedByEntity *string `protobuf:"bytes,42,opt,name=proposed_by_entity,json=proposedByEntity,proto3,oneof" json:"proposed_by_entity,omitempty"`
 	// In a history or proposal, the version from which a rollback takes its values.
 	RestoredVersion *uint32 `protobuf:"varint,43,opt,name=restored_version,json=restoredVersion,proto3,oneof" json:"restored_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With keep_references, how many of the added values are credentials. Absent if none is.
+	AddedCredentials *uint32 `protobuf:"varint,44,opt,name=added_credentials,json=addedCredentials,proto3,oneof" json:"added_credentials,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *VariableChanges) Reset() {
@@ -680,6 +691,123 @@ func (x *VariableChanges) GetRestoredVersion() uint32 {
 	return 0
 }
 
+func (x *VariableChanges) GetAddedCredentials() uint32 {
+	if x != nil && x.AddedCredentials != nil {
+		return *x.AddedCredentials
+	}
+	return 0
+}
+
+// RenameVariableRequest renames a variable in all of some environments, or in none.
+type RenameVariableRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The present name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The new name, which no variable may have.
+	NewName string `protobuf:"bytes,2,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
+	// The environments, at most 32.
+	Environments  []string `protobuf:"bytes,3,rep,name=environments,proto3" json:"environments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenameVariableRequest) Reset() {
+	*x = RenameVariableRequest{}
+	mi := &file_conclave_v1_variables_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenameVariableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenameVariableRequest) ProtoMessage() {}
+
+func (x *RenameVariableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_variables_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenameVariableRequest.ProtoReflect.Descriptor instead.
+func (*RenameVariableRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RenameVariableRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RenameVariableRequest) GetNewName() string {
+	if x != nil {
+		return x.NewName
+	}
+	return ""
+}
+
+func (x *RenameVariableRequest) GetEnvironments() []string {
+	if x != nil {
+		return x.Environments
+	}
+	return nil
+}
+
+// RenamedVariable is the result of a rename.
+type RenamedVariable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The changes of each environment, in the order of the request.
+	Changes       []*VariableChanges `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenamedVariable) Reset() {
+	*x = RenamedVariable{}
+	mi := &file_conclave_v1_variables_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenamedVariable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenamedVariable) ProtoMessage() {}
+
+func (x *RenamedVariable) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_variables_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenamedVariable.ProtoReflect.Descriptor instead.
+func (*RenamedVariable) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RenamedVariable) GetChanges() []*VariableChanges {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
 // IssuingRole says what it means to get variables from a role.
 type IssuingRole struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -699,7 +827,7 @@ type IssuingRole struct {
 
 func (x *IssuingRole) Reset() {
 	*x = IssuingRole{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[5]
+	mi := &file_conclave_v1_variables_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +839,7 @@ func (x *IssuingRole) String() string {
 func (*IssuingRole) ProtoMessage() {}
 
 func (x *IssuingRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[5]
+	mi := &file_conclave_v1_variables_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +852,7 @@ func (x *IssuingRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuingRole.ProtoReflect.Descriptor instead.
 func (*IssuingRole) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *IssuingRole) GetPath() string {
@@ -775,7 +903,7 @@ type VariableHistoryRequest struct {
 
 func (x *VariableHistoryRequest) Reset() {
 	*x = VariableHistoryRequest{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[6]
+	mi := &file_conclave_v1_variables_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -787,7 +915,7 @@ func (x *VariableHistoryRequest) String() string {
 func (*VariableHistoryRequest) ProtoMessage() {}
 
 func (x *VariableHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[6]
+	mi := &file_conclave_v1_variables_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -800,7 +928,7 @@ func (x *VariableHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableHistoryRequest.ProtoReflect.Descriptor instead.
 func (*VariableHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *VariableHistoryRequest) GetVariable() string {
@@ -832,7 +960,7 @@ type AnnotateVariableRequest struct {
 
 func (x *AnnotateVariableRequest) Reset() {
 	*x = AnnotateVariableRequest{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[7]
+	mi := &file_conclave_v1_variables_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +972,7 @@ func (x *AnnotateVariableRequest) String() string {
 func (*AnnotateVariableRequest) ProtoMessage() {}
 
 func (x *AnnotateVariableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[7]
+	mi := &file_conclave_v1_variables_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +985,7 @@ func (x *AnnotateVariableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotateVariableRequest.ProtoReflect.Descriptor instead.
 func (*AnnotateVariableRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AnnotateVariableRequest) GetVariable() string {
@@ -894,7 +1022,7 @@ type VariableHistory struct {
 
 func (x *VariableHistory) Reset() {
 	*x = VariableHistory{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[8]
+	mi := &file_conclave_v1_variables_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1034,7 @@ func (x *VariableHistory) String() string {
 func (*VariableHistory) ProtoMessage() {}
 
 func (x *VariableHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[8]
+	mi := &file_conclave_v1_variables_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1047,7 @@ func (x *VariableHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableHistory.ProtoReflect.Descriptor instead.
 func (*VariableHistory) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VariableHistory) GetVersions() []*VariableChanges {
@@ -953,7 +1081,7 @@ type ListServicesRequest struct {
 
 func (x *ListServicesRequest) Reset() {
 	*x = ListServicesRequest{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[9]
+	mi := &file_conclave_v1_variables_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1093,7 @@ func (x *ListServicesRequest) String() string {
 func (*ListServicesRequest) ProtoMessage() {}
 
 func (x *ListServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[9]
+	mi := &file_conclave_v1_variables_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1106,7 @@ func (x *ListServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServicesRequest.ProtoReflect.Descriptor instead.
 func (*ListServicesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListServicesRequest) GetVariable() string {
@@ -1022,7 +1150,7 @@ type ServiceList struct {
 
 func (x *ServiceList) Reset() {
 	*x = ServiceList{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[10]
+	mi := &file_conclave_v1_variables_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1162,7 @@ func (x *ServiceList) String() string {
 func (*ServiceList) ProtoMessage() {}
 
 func (x *ServiceList) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[10]
+	mi := &file_conclave_v1_variables_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1175,7 @@ func (x *ServiceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceList.ProtoReflect.Descriptor instead.
 func (*ServiceList) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ServiceList) GetServices() []*ServiceVariables {
@@ -1075,7 +1203,7 @@ type ReadServiceRequest struct {
 
 func (x *ReadServiceRequest) Reset() {
 	*x = ReadServiceRequest{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[11]
+	mi := &file_conclave_v1_variables_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1215,7 @@ func (x *ReadServiceRequest) String() string {
 func (*ReadServiceRequest) ProtoMessage() {}
 
 func (x *ReadServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[11]
+	mi := &file_conclave_v1_variables_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1228,7 @@ func (x *ReadServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadServiceRequest.ProtoReflect.Descriptor instead.
 func (*ReadServiceRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadServiceRequest) GetCompare() []string {
@@ -1125,7 +1253,7 @@ type ServiceVariables struct {
 
 func (x *ServiceVariables) Reset() {
 	*x = ServiceVariables{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[12]
+	mi := &file_conclave_v1_variables_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1265,7 @@ func (x *ServiceVariables) String() string {
 func (*ServiceVariables) ProtoMessage() {}
 
 func (x *ServiceVariables) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[12]
+	mi := &file_conclave_v1_variables_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1278,7 @@ func (x *ServiceVariables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceVariables.ProtoReflect.Descriptor instead.
 func (*ServiceVariables) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ServiceVariables) GetOwner() string {
@@ -1208,7 +1336,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[13]
+	mi := &file_conclave_v1_variables_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1348,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[13]
+	mi := &file_conclave_v1_variables_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1361,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ServiceEnvironment) GetName() string {
@@ -1364,7 +1492,7 @@ type VariableInfo struct {
 
 func (x *VariableInfo) Reset() {
 	*x = VariableInfo{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[14]
+	mi := &file_conclave_v1_variables_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1504,7 @@ func (x *VariableInfo) String() string {
 func (*VariableInfo) ProtoMessage() {}
 
 func (x *VariableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[14]
+	mi := &file_conclave_v1_variables_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1517,7 @@ func (x *VariableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableInfo.ProtoReflect.Descriptor instead.
 func (*VariableInfo) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VariableInfo) GetName() string {
@@ -1522,7 +1650,7 @@ type IncludedSets struct {
 
 func (x *IncludedSets) Reset() {
 	*x = IncludedSets{}
-	mi := &file_conclave_v1_variables_proto_msgTypes[15]
+	mi := &file_conclave_v1_variables_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1662,7 @@ func (x *IncludedSets) String() string {
 func (*IncludedSets) ProtoMessage() {}
 
 func (x *IncludedSets) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_variables_proto_msgTypes[15]
+	mi := &file_conclave_v1_variables_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1675,7 @@ func (x *IncludedSets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncludedSets.ProtoReflect.Descriptor instead.
 func (*IncludedSets) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_variables_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IncludedSets) GetSets() []string {
@@ -1582,7 +1710,7 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"shared_set\x18\t \x01(\bR\tsharedSet\x12%\n" +
 	"\breplaces\x18\n" +
 	" \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\breplaces\x88\x01\x01B\v\n" +
-	"\t_replaces\"\xe2\x01\n" +
+	"\t_replaces\"\x93\x02\n" +
 	"\rVariableValue\x12\x1c\n" +
 	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12\x1a\n" +
 	"\x05value\x18\x02 \x01(\tB\x04\x88\xb2\x19\x01R\x05value\x12\x1c\n" +
@@ -1591,8 +1719,11 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\x04from\x18\x1e \x01(\tB\x04\xa8\xb2\x19\x01R\x04from\x12\x17\n" +
 	"\x04file\x18\x1f \x01(\bH\x00R\x04file\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"keep_value\x18  \x01(\bR\tkeepValueB\a\n" +
-	"\x05_file\"\xd2\x04\n" +
+	"keep_value\x18  \x01(\bR\tkeepValue\x12#\n" +
+	"\arenames\x18! \x01(\tB\x04\xa8\xb2\x19\x01H\x01R\arenames\x88\x01\x01B\a\n" +
+	"\x05_fileB\n" +
+	"\n" +
+	"\b_renames\"\xd2\x04\n" +
 	"\x16ChangeVariablesRequest\x12,\n" +
 	"\x03set\x18\x01 \x03(\v2\x1a.conclave.v1.VariableValueR\x03set\x12\x1a\n" +
 	"\x05unset\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05unset\x12\x1e\n" +
@@ -1612,7 +1743,7 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\ainclude\x18) \x03(\tB\x04\xa8\xb2\x19\x01R\ainclude\x12!\n" +
 	"\freject_skips\x182 \x01(\bR\vrejectSkipsB\x0f\n" +
 	"\r_base_versionB\x0f\n" +
-	"\r_from_version\"\xd5\x05\n" +
+	"\r_from_version\"\x9d\x06\n" +
 	"\x0fVariableChanges\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\x05added\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05added\x12\x1e\n" +
@@ -1630,12 +1761,20 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\vproposed_by\x18) \x01(\tB\x04\xa8\xb2\x19\x01H\x02R\n" +
 	"proposedBy\x88\x01\x01\x127\n" +
 	"\x12proposed_by_entity\x18* \x01(\tB\x04\xa8\xb2\x19\x01H\x03R\x10proposedByEntity\x88\x01\x01\x12.\n" +
-	"\x10restored_version\x18+ \x01(\rH\x04R\x0frestoredVersion\x88\x01\x01B\x14\n" +
+	"\x10restored_version\x18+ \x01(\rH\x04R\x0frestoredVersion\x88\x01\x01\x120\n" +
+	"\x11added_credentials\x18, \x01(\rH\x05R\x10addedCredentials\x88\x01\x01B\x14\n" +
 	"\x12_created_by_entityB\x10\n" +
 	"\x0e_value_versionB\x0e\n" +
 	"\f_proposed_byB\x15\n" +
 	"\x13_proposed_by_entityB\x13\n" +
-	"\x11_restored_version\"\xa3\x01\n" +
+	"\x11_restored_versionB\x14\n" +
+	"\x12_added_credentials\"\x88\x01\n" +
+	"\x15RenameVariableRequest\x12\x1c\n" +
+	"\x04name\x18\x01 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\x04name\x12#\n" +
+	"\bnew_name\x18\x02 \x01(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\anewName\x12,\n" +
+	"\fenvironments\x18\x03 \x03(\tB\b\xa8\xb2\x19\x01\xb0\xb2\x19\x01R\fenvironments\"I\n" +
+	"\x0fRenamedVariable\x126\n" +
+	"\achanges\x18\x01 \x03(\v2\x1c.conclave.v1.VariableChangesR\achanges\"\xa3\x01\n" +
 	"\vIssuingRole\x12\x18\n" +
 	"\x04path\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04path\x12\x1a\n" +
 	"\x05terms\x18\x02 \x03(\tB\x04\xa8\xb2\x19\x01R\x05terms\x12\x1c\n" +
@@ -1741,46 +1880,49 @@ func file_conclave_v1_variables_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_variables_proto_rawDescData
 }
 
-var file_conclave_v1_variables_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_conclave_v1_variables_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_conclave_v1_variables_proto_goTypes = []any{
 	(*Reference)(nil),               // 0: conclave.v1.Reference
 	(*ReferencePart)(nil),           // 1: conclave.v1.ReferencePart
 	(*VariableValue)(nil),           // 2: conclave.v1.VariableValue
 	(*ChangeVariablesRequest)(nil),  // 3: conclave.v1.ChangeVariablesRequest
 	(*VariableChanges)(nil),         // 4: conclave.v1.VariableChanges
-	(*IssuingRole)(nil),             // 5: conclave.v1.IssuingRole
-	(*VariableHistoryRequest)(nil),  // 6: conclave.v1.VariableHistoryRequest
-	(*AnnotateVariableRequest)(nil), // 7: conclave.v1.AnnotateVariableRequest
-	(*VariableHistory)(nil),         // 8: conclave.v1.VariableHistory
-	(*ListServicesRequest)(nil),     // 9: conclave.v1.ListServicesRequest
-	(*ServiceList)(nil),             // 10: conclave.v1.ServiceList
-	(*ReadServiceRequest)(nil),      // 11: conclave.v1.ReadServiceRequest
-	(*ServiceVariables)(nil),        // 12: conclave.v1.ServiceVariables
-	(*ServiceEnvironment)(nil),      // 13: conclave.v1.ServiceEnvironment
-	(*VariableInfo)(nil),            // 14: conclave.v1.VariableInfo
-	(*IncludedSets)(nil),            // 15: conclave.v1.IncludedSets
-	(*timestamppb.Timestamp)(nil),   // 16: google.protobuf.Timestamp
-	(*ChangeView)(nil),              // 17: conclave.v1.ChangeView
-	(*Rollout)(nil),                 // 18: conclave.v1.Rollout
+	(*RenameVariableRequest)(nil),   // 5: conclave.v1.RenameVariableRequest
+	(*RenamedVariable)(nil),         // 6: conclave.v1.RenamedVariable
+	(*IssuingRole)(nil),             // 7: conclave.v1.IssuingRole
+	(*VariableHistoryRequest)(nil),  // 8: conclave.v1.VariableHistoryRequest
+	(*AnnotateVariableRequest)(nil), // 9: conclave.v1.AnnotateVariableRequest
+	(*VariableHistory)(nil),         // 10: conclave.v1.VariableHistory
+	(*ListServicesRequest)(nil),     // 11: conclave.v1.ListServicesRequest
+	(*ServiceList)(nil),             // 12: conclave.v1.ServiceList
+	(*ReadServiceRequest)(nil),      // 13: conclave.v1.ReadServiceRequest
+	(*ServiceVariables)(nil),        // 14: conclave.v1.ServiceVariables
+	(*ServiceEnvironment)(nil),      // 15: conclave.v1.ServiceEnvironment
+	(*VariableInfo)(nil),            // 16: conclave.v1.VariableInfo
+	(*IncludedSets)(nil),            // 17: conclave.v1.IncludedSets
+	(*timestamppb.Timestamp)(nil),   // 18: google.protobuf.Timestamp
+	(*ChangeView)(nil),              // 19: conclave.v1.ChangeView
+	(*Rollout)(nil),                 // 20: conclave.v1.Rollout
 }
 var file_conclave_v1_variables_proto_depIdxs = []int32{
 	1,  // 0: conclave.v1.Reference.parts:type_name -> conclave.v1.ReferencePart
 	2,  // 1: conclave.v1.ChangeVariablesRequest.set:type_name -> conclave.v1.VariableValue
-	16, // 2: conclave.v1.VariableChanges.created:type_name -> google.protobuf.Timestamp
-	5,  // 3: conclave.v1.VariableChanges.roles:type_name -> conclave.v1.IssuingRole
-	17, // 4: conclave.v1.VariableChanges.view:type_name -> conclave.v1.ChangeView
-	4,  // 5: conclave.v1.VariableHistory.versions:type_name -> conclave.v1.VariableChanges
-	12, // 6: conclave.v1.ServiceList.services:type_name -> conclave.v1.ServiceVariables
-	13, // 7: conclave.v1.ServiceVariables.environments:type_name -> conclave.v1.ServiceEnvironment
-	14, // 8: conclave.v1.ServiceEnvironment.variables:type_name -> conclave.v1.VariableInfo
-	18, // 9: conclave.v1.ServiceEnvironment.rollout:type_name -> conclave.v1.Rollout
-	16, // 10: conclave.v1.VariableInfo.oldest:type_name -> google.protobuf.Timestamp
-	16, // 11: conclave.v1.VariableInfo.changed:type_name -> google.protobuf.Timestamp
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	18, // 2: conclave.v1.VariableChanges.created:type_name -> google.protobuf.Timestamp
+	7,  // 3: conclave.v1.VariableChanges.roles:type_name -> conclave.v1.IssuingRole
+	19, // 4: conclave.v1.VariableChanges.view:type_name -> conclave.v1.ChangeView
+	4,  // 5: conclave.v1.RenamedVariable.changes:type_name -> conclave.v1.VariableChanges
+	4,  // 6: conclave.v1.VariableHistory.versions:type_name -> conclave.v1.VariableChanges
+	14, // 7: conclave.v1.ServiceList.services:type_name -> conclave.v1.ServiceVariables
+	15, // 8: conclave.v1.ServiceVariables.environments:type_name -> conclave.v1.ServiceEnvironment
+	16, // 9: conclave.v1.ServiceEnvironment.variables:type_name -> conclave.v1.VariableInfo
+	20, // 10: conclave.v1.ServiceEnvironment.rollout:type_name -> conclave.v1.Rollout
+	18, // 11: conclave.v1.VariableInfo.oldest:type_name -> google.protobuf.Timestamp
+	18, // 12: conclave.v1.VariableInfo.changed:type_name -> google.protobuf.Timestamp
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_variables_proto_init() }
@@ -1795,11 +1937,11 @@ func file_conclave_v1_variables_proto_init() {
 	file_conclave_v1_variables_proto_msgTypes[2].OneofWrappers = []any{}
 	file_conclave_v1_variables_proto_msgTypes[3].OneofWrappers = []any{}
 	file_conclave_v1_variables_proto_msgTypes[4].OneofWrappers = []any{}
-	file_conclave_v1_variables_proto_msgTypes[7].OneofWrappers = []any{}
-	file_conclave_v1_variables_proto_msgTypes[8].OneofWrappers = []any{}
+	file_conclave_v1_variables_proto_msgTypes[9].OneofWrappers = []any{}
 	file_conclave_v1_variables_proto_msgTypes[10].OneofWrappers = []any{}
-	file_conclave_v1_variables_proto_msgTypes[13].OneofWrappers = []any{}
-	file_conclave_v1_variables_proto_msgTypes[14].OneofWrappers = []any{}
+	file_conclave_v1_variables_proto_msgTypes[12].OneofWrappers = []any{}
+	file_conclave_v1_variables_proto_msgTypes[15].OneofWrappers = []any{}
+	file_conclave_v1_variables_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
@@ -1807,7 +1949,7 @@ func file_conclave_v1_variables_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_variables_proto_rawDesc), len(file_conclave_v1_variables_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
@@ -215,7 +216,7 @@ func saveNewKey(file string) ([]byte, error) {
 // logIn saves the operator's context first, so that it does not depend on the login.
 func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse) (err error) {
 	const unfinished = "the invitation is accepted, but %s failed; run 'conclave login --method token' with it again: %w"
-	shown, advice := map[string]any{"addresses": a.config.Addresses}, ""
+	shown, next := map[string]any{"addresses": a.config.Addresses}, ""
 	if a.invitation.Operator && out.Certificate != "" {
 		config := a.config
 		config.Certificate, config.Key, config.Enrollment = client.PEM(out.Certificate), a.key, enrolltoken.ID(a.invitation)
@@ -223,10 +224,10 @@ func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse
 			return fmt.Errorf(unfinished, "saving the operator certificate", err)
 		}
 		learnNodes(a.c, a.operatorContext)
-		advice = " For operator commands, add --context " + a.operatorContext + "."
+		next = " For operator commands, add --context " + a.operatorContext + "."
 	} else if a.invitation.Operator && !cli.HasOperatorContext(name, a.config) {
-		advice = cli.Printable(fmt.Sprintf(" This computer has no operator certificate. On your first one, run 'conclave operator cert issue %s --operator --ttl 365d --out DIR',"+
-			" and log in here with those files and --context %s.", a.invitation.Username, a.operatorContext))
+		next = cli.Printable(fmt.Sprintf(" This computer has no operator certificate. On your first one, run 'conclave operator cert issue %s --operator --ttl 365d --out DIR',"+
+			" and log in here with those files and --context %s.", advice.Quote(a.invitation.Username), a.operatorContext))
 	}
 	_ = os.Remove(a.keyFile) // only an operator has one
 	var fields map[string]any
@@ -247,5 +248,5 @@ func (a *acceptance) logIn(name string, out *conclavev1.AcceptInvitationResponse
 	if err != nil {
 		return fmt.Errorf(unfinished, "the login", err)
 	}
-	return cli.Show(a.c, shown, cli.Linef("Logged in. Saved the context to %s.%s", shown["context"], advice))
+	return cli.Show(a.c, shown, cli.Linef("Logged in. Saved the login to %s.%s", shown["context"], next))
 }

@@ -71,7 +71,10 @@ func WhoamiCommand() *cobra.Command {
 			rest := cli.Sections{paths.Or(cli.Facts{})}
 			if person := new(conclavev1.Person); cli.Request(c.Context(), cluster, "read", "sys/people/self", new(conclavev1.Nothing), person) == nil {
 				v.Person, _ = protojson.MarshalOptions{UseProtoNames: true}.Marshal(person) // it was just decoded
-				if !showsPaths && term.IsTerminal(int(os.Stdout.Fd())) {
+				if isShort := !showsPaths && term.IsTerminal(int(os.Stdout.Fd())); isShort && cli.HasOnlyTeamRoles(c) {
+					facts := cli.Facts{{"Name", v.Name}, {"Login expires", cli.FormatTime(v.Expires)}, {"Cluster", strings.Join(v.Addresses, ", ")}}
+					return cli.Show(c, v, append(cli.Sections{facts}, describePerson(person)...))
+				} else if isShort {
 					rest = cli.Sections{cli.Line("Add --paths for your capabilities at each path.")}
 				}
 				rest = append(describePerson(person), rest...)

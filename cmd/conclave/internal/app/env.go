@@ -64,7 +64,7 @@ func listAllTokens(c *cobra.Command, cluster *client.Client, _ []string) error {
 	}
 	all, table := map[string]json.RawMessage{}, cli.NewTable("ENVIRONMENT", "NAME", "CREATED BY", "LAST USE", "RUNNING", "NOT RESPONDING", "EXPIRES", "ID")
 	for _, name := range environments {
-		if _, err := project.Environment(service, name); err != nil {
+		if _, err := project.Environment(c.Context(), cluster, service, name); err != nil {
 			return err
 		}
 		r, err := cli.CallRoute(c, "read", "sys/apps/"+s.Service+"/"+name+"/tokens", new(conclavev1.AppRequest), new(conclavev1.ServiceTokens))

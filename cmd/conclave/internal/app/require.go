@@ -65,7 +65,7 @@ func checkRequired(c *cobra.Command, appPath, file string) error {
 		return err
 	}
 	if len(reference.Described(e, nil, nil).Sets) > 0 {
-		c.PrintErrln("conclave: a shared set counts only if you can see its names")
+		c.PrintErrln("conclave: the check includes a shared set only if you can see its names")
 	}
 	return cli.ErrReported
 }

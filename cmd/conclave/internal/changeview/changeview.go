@@ -4,12 +4,14 @@ package changeview
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 const hidden = "(hidden)"
@@ -103,10 +105,15 @@ func Summary(v *conclavev1.VariableChanges) string {
 	add("added", v.Added)
 	add("changed", v.Changed)
 	add("removed", v.Removed)
+	granted := slices.DeleteFunc(slices.Clone(v.Granted), func(at string) bool { // an added set implies that
+		return path.Base(at) == reference.Config && slices.ContainsFunc(v.Added, func(set string) bool {
+			return reference.IsSetName(set) && strings.HasSuffix(path.Dir(path.Dir(at)), "/"+set)
+		})
+	})
 	if len(v.Roles) > 0 {
-		add("granted access to", v.Granted)
+		add("granted access to", granted)
 	} else {
-		add("granted read access to", v.Granted)
+		add("granted read access to", granted)
 	}
 	return cmp.Or(strings.Join(parts, "; "), "no changes")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // CommandHints are commands that people look for under another name, such as Vault's.
@@ -79,12 +80,18 @@ var CommandHints = map[string]string{
 // deniedHints are the alternatives to commands that no role of a team allows.
 var deniedHints = map[string]string{
 	"conclave token create": "To give a service or a CI job access, a team admin creates a service token; see `conclave env token create --help`.",
-	"conclave audit search": "An operator can allow searches. Team members can use `conclave kv readers`, and the history of variables; see `conclave env history --help`.",
+	"conclave audit search": "An operator can allow searches. Team members can use `conclave team activity TEAM`, and the history of variables; see `conclave env history --help`.",
+}
+
+// lacksPermission tells a denial by the caller's policies or roles from one by another rule.
+func lacksPermission(err error) bool {
+	says := func(words string) bool { return strings.Contains(err.Error(), words) }
+	return errors.Is(err, client.ErrDenied) && slices.ContainsFunc([]string{"no policy allows", advice.CanGiveYou, advice.AskAnOperator}, says)
 }
 
 // deniedHint returns what else to try if no policy allows a command.
 func deniedHint(c *cobra.Command, err error) string {
-	if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), "no policy allows") {
+	if !lacksPermission(err) {
 		return ""
 	}
 	if config, _ := Config(c); HasOperatorContext(ContextName(c), config) {

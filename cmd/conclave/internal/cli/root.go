@@ -29,7 +29,7 @@ func Run(root *cobra.Command, args []string) int {
 		if code, ok := failed.error.(ExitCode); ok {
 			return int(code)
 		}
-		report(command, explainServiceToken(failed.error))
+		report(command, explainServiceToken(command, failed.error))
 		return ExitFailed
 	}
 	aboutFlags := !errors.As(err, new(usageError)) || checkFormat(command) != nil
@@ -159,6 +159,9 @@ func report(c *cobra.Command, err error) {
 		return
 	}
 	text, e := err.Error(), client.FromError(err)
+	if !errors.Is(err, client.ErrUnavailable) { // asking the server would only delay the message
+		text = inTeamWords(c, text)
+	}
 	if errors.Is(err, client.ErrDenied) && !strings.HasPrefix(text, denial) { // a command has wrapped it
 		text = denial + ": " + strings.Replace(text, denial+": ", "", 1)
 	}

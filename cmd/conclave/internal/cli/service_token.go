@@ -3,10 +3,16 @@ package cli
 import (
 	"errors"
 	"os"
+	"path"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // tokenWarning is how long before the expiration of a service token "run" warns of it.
@@ -21,13 +27,18 @@ func ServiceTokenWarning(config client.Config) string {
 }
 
 // explainServiceToken gives the cause if the cluster has rejected the token in CONCLAVE_SERVICE.
-func explainServiceToken(err error) error {
-	if !errors.Is(err, client.ErrUnauthenticated) || os.Getenv("CONCLAVE_SERVICE") == "" {
+func explainServiceToken(c *cobra.Command, err error) error {
+	isRejected := errors.Is(err, client.ErrUnauthenticated) || exceedsServiceToken(c, err)
+	if !isRejected || os.Getenv("CONCLAVE_SERVICE") == "" {
 		return err
 	}
 	config, _ := client.FromEnvironment() // it has worked before
 	if config.Token == "" {
 		return err
+	}
+	if errors.Is(err, client.ErrDenied) {
+		own := path.Dir(config.Service.App) + " (" + path.Base(config.Service.App) + ")"
+		return &client.Error{Reason: client.ErrDenied, Message: denial + ": the token in CONCLAVE_SERVICE only reads " + own + "; for this, unset that variable, and log in as a person"}
 	}
 	cause := "has been revoked, or has expired"
 	if expires := config.Service.Expires; time.Now().Before(expires) {
@@ -36,4 +47,13 @@ func explainServiceToken(err error) error {
 		cause = "expired at " + FormatTime(expires)
 	}
 	return &client.Error{Reason: client.ErrUnauthenticated, Message: "the token in CONCLAVE_SERVICE " + cause + "; a team admin creates another with `" + advice.ForApp(config.Service.App).Command("env token create --name LABEL") + "`"}
+}
+
+// exceedsServiceToken reports whether a policy has denied a command for services or teams. A denied
+// target of a reference has another cause.
+func exceedsServiceToken(c *cobra.Command, err error) bool {
+	group, _, _ := strings.Cut(Path(c), " ")
+	selectsService := group == "run" && slices.ContainsFunc([]string{"env", "service"}, c.Flags().Changed)
+	isByPolicy := errors.Is(err, client.ErrDenied) && strings.Contains(err.Error(), "policy") && !errors.As(err, new(*reference.Error))
+	return isByPolicy && (group == "env" || group == "team" || selectsService)
 }

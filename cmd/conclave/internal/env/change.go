@@ -35,7 +35,7 @@ func (t *target) send(in *conclavev1.ChangeVariablesRequest, dry bool) (*conclav
 	if err != nil && slices.Contains(client.MissingLabels(err), "sensitivity") {
 		err = fmt.Errorf("%w; add --sensitivity", err)
 	}
-	if errors.Is(err, client.ErrDenied) && t.stored.GetProposable() {
+	if errors.Is(err, client.ErrDenied) && t.stored.GetProposable() && t.c.Flag("propose") != nil {
 		err = fmt.Errorf("%w; to ask for this change, add --propose REASON", err)
 	}
 	return out, err
@@ -57,11 +57,15 @@ func (t *target) mayPlan() bool {
 
 func (t *target) showsView() bool { return cli.Interactive() && t.mayPlan() }
 
+func hasRisk(plan *conclavev1.VariableChanges) bool {
+	return changeview.Warns(plan, "empty", "replaces-reference", "leaked", "broken")
+}
+
 // change makes a change that needs confirmation only if it is risky.
 func (t *target) change(in *conclavev1.ChangeVariablesRequest) error {
 	isRisky := func(_ *target, plan *conclavev1.VariableChanges) bool {
 		isImport := in.KeepReferences
-		return isImport && len(plan.Changed) > 0 || changeview.Warns(plan, "empty", "replaces-reference", "leaked", "broken")
+		return isImport && len(plan.Changed) > 0 || hasRisk(plan)
 	}
 	return t.changeEach(in, isRisky, func(t *target, in *conclavev1.ChangeVariablesRequest) error {
 		if t.Preview != "" {
@@ -180,10 +184,20 @@ func (t *target) showChange(in *conclavev1.ChangeVariablesRequest, out *conclave
 			cli.Warn(t.c, "`conclave run` exports "+name+" in uppercase unless you pass --keep-case")
 		}
 	}
+	if n := out.GetAddedCredentials(); n > 0 && !t.dryRun() {
+		defer t.c.PrintErr(cli.Advicef(t.c, "Hidden as credentials: %s. To show a setting among them, an admin runs `%s`.",
+			cli.Plural(n, "new value"), t.suggest().Command("env annotate NAME... --setting")))
+	}
 	if t.summary != nil {
 		return cli.ShowMessage(t.c, out, cli.Line(t.summary(out)))
 	}
 	text := changeview.Summary(out)
+	if len(in.Set) == 1 && in.Set[0].Renames != nil {
+		text = "renamed " + join([]string{in.Set[0].GetRenames()}) + " to " + in.Set[0].Name
+		if len(out.Changed) > 0 {
+			text += ", also in " + join(out.Changed)
+		}
+	}
 	if in.Rollback != 0 {
 		text = fmt.Sprintf("restored version %d; %s", in.Rollback, text)
 	}

@@ -57,7 +57,7 @@ func diff(c *cobra.Command, names []string) error {
 	}
 	environments := make([]*conclavev1.ServiceEnvironment, len(names))
 	for i, name := range names {
-		if environments[i], err = project.Environment(service, name); err != nil {
+		if environments[i], err = project.Environment(c.Context(), t.cluster, service, name); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ func Command(deployment ...*cobra.Command) *cobra.Command {
 		initCommand(), servicesCommand(), inspectCommand(), diffCommand(), previewsCommand(),
 		project.AddPreviewFlag(listCommand()), project.AddPreviewFlag(getCommand()), project.AddPreviewFlag(exportCommand()),
 		waiting(writingPreviews(proposing(setCommand()))), waiting(writingPreviews(proposing(unsetCommand()))), waiting(writingPreviews(proposing(importCommand()))),
-		waiting(includeCommand()), waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
+		waiting(proposing(renameCommand())), waiting(includeCommand()), waiting(proposing(promoteCommand())), findCommand(), historyCommand(), waiting(proposing(rollbackCommand())), rolloutCommand(),
 		annotateCommand(), leakedCommand(), onSupportedServer(scheduleCommand()), onSupportedServer(rotateCommand()))
 	c.AddCommand(deployment...)
 	c.Long = `Manage the variables of a service.
@@ -52,6 +52,8 @@ type target struct {
 	all []*target
 	// announced is the selection that the command has last named.
 	announced string
+	// hasOnlyTeamRoles is nil until the server was asked.
+	hasOnlyTeamRoles *bool
 	// summary, if set, replaces the usual result of a change.
 	summary func(*conclavev1.VariableChanges) string
 }
@@ -71,7 +73,7 @@ func (t *target) describe() error {
 		return err
 	}
 	t.environments = project.Environments(service)
-	if t.stored, err = project.Environment(service, t.Environment); err != nil {
+	if t.stored, err = project.Environment(t.c.Context(), t.cluster, service, t.Environment); err != nil {
 		return err
 	}
 	t.all = []*target{t}
@@ -79,7 +81,7 @@ func (t *target) describe() error {
 	for _, name := range names[min(1, len(names)):] {
 		other := *t
 		other.Environment = name
-		if other.stored, err = project.Environment(service, name); err != nil {
+		if other.stored, err = project.Environment(t.c.Context(), t.cluster, service, name); err != nil {
 			return err
 		}
 		t.all = append(t.all, &other)

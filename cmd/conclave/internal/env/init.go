@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,14 +23,15 @@ func initCommand() *cobra.Command {
 
 The command writes .conclave-app.toml, which has no secrets; commit it. If the
 service exists, the cluster does not change unless --env names a new
-environment. --env never sets a default for later commands.
+environment. --env never sets a default for later commands. A team gets a new
+environment with "conclave team env add".
 
 --yes only confirms replacing a project file. To accept an existing one without
 a prompt, name its service as TEAM/NAME.
 
 With --shared, the command creates a set of variables that the team's services
 can include, and writes no file. See "conclave env include".`,
-		Example: "  conclave env init web/orders\n  conclave env init web/orders --env qa\n  conclave env init web/common --shared",
+		Example: "  conclave env init web/orders\n  conclave env init web/common --shared",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && c.Flags().Set("service", args[0]) != nil {
 				return cli.Usagef("specify one service as TEAM/NAME")
@@ -131,11 +131,12 @@ func (t *target) create(in *conclavev1.CreateServiceRequest) (text string, creat
 	out, err := t.cluster.CreateService(t.c.Context(), "", t.Service, in)
 	switch {
 	case errors.Is(err, client.ErrDenied):
-		hint := "an admin of the team creates services, and `conclave env services` lists yours"
-		if len(in.Environments) > 0 {
-			hint += fmt.Sprintf("; if the team lacks the environment, an operator first runs `conclave team create %s --env %s --admin NAME`", path.Dir(t.Service), strings.Join(in.Environments, ","))
+		for _, name := range in.Environments {
+			if team := path.Dir(t.Service); project.TeamLacks(t.c.Context(), t.cluster, team, name) {
+				return "", nil, fmt.Errorf("the team %s has no environment %q; %s", team, name, advice.AddEnvironment(t.Service, name, true))
+			}
 		}
-		return "", nil, fmt.Errorf("%w; %s", err, hint)
+		return "", nil, fmt.Errorf("%w; `conclave env services` lists the services that you can use", err)
 	case err != nil || len(out.Created) == 0:
 		return bound, nil, err
 	}

@@ -3,6 +3,7 @@ package env
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +34,7 @@ be able to read the environment.`,
 		if err != nil {
 			return err
 		}
-		text := cli.Sections{detailFacts(d), historyTable(d.History, args[0]).Or(cli.Facts{})}
+		text := cli.Sections{t.detailFacts(d), historyTable(d.History, args[0]).Or(cli.Facts{})}
 		for i, line := range d.Omitted {
 			d.Omitted[i] = cli.Printable(line)
 		}
@@ -41,7 +42,7 @@ be able to read the environment.`,
 		if d.Variable.GetKind() == "credential" {
 			notCovered = append(notCovered, "Copies in earlier versions were not searched; `"+t.suggest().Command("env leaked %s --dry-run", args[0])+"` finds them.")
 		}
-		return cli.ShowMessage(c, d, append(text, cli.Advicef(c, "%s", strings.Join(notCovered, "\n"))))
+		return cli.ShowMessage(c, d, append(text, cli.Advicef(c, "%s", t.inTeamWords(strings.Join(notCovered, "\n")))))
 	})
 }
 
@@ -54,7 +55,7 @@ func daysSince(t *timestamppb.Timestamp) string {
 	return fmt.Sprintf("%dd", max(time.Since(t.AsTime()), 0)/(24*time.Hour))
 }
 
-func detailFacts(d *conclavev1.VariableDetails) cli.Facts {
+func (t *target) detailFacts(d *conclavev1.VariableDetails) cli.Facts {
 	v := d.Variable
 	facts := cli.Facts{{"Name", v.Name}, {"Kind", v.GetKind()}, {"Age", daysSince(v.Oldest)}, {"Status", v.GetStatus()}, {"Problem", v.GetProblem()}, {"Note", v.GetNote()}}
 	add := func(label, text, remark string) {
@@ -68,14 +69,14 @@ func detailFacts(d *conclavev1.VariableDetails) cli.Facts {
 	}
 	for _, p := range d.Sources {
 		if slices.Contains(strings.Split(v.GetFrom(), ", "), p.Path) {
-			add("Issued by", placeName(p), "")
+			add("Issued by", t.placeName(p), "")
 		} else {
-			add("Stored in", placeName(p), p.Status)
+			add("Stored in", t.placeName(p), p.Status)
 		}
 	}
 	add("Used by", reference.Services(d.Users, int(d.HiddenUsers)), "")
 	for _, p := range d.Copies {
-		add("Copy", placeName(p), map[bool]string{true: "can be a coincidence"}[p.Guessable])
+		add("Copy", t.placeName(p), map[bool]string{true: "can be a coincidence"}[p.Guessable])
 	}
 	for _, r := range d.Readers {
 		if r.State == "wrote" {
@@ -90,9 +91,38 @@ func detailFacts(d *conclavev1.VariableDetails) cli.Facts {
 	return append(facts, scheduleFacts(d.Rotation)...)
 }
 
-func placeName(p *conclavev1.VariablePlace) string {
+// servicePath matches the path of a service's secret, after its mount.
+const servicePath = `/([\w-]+/[\w-]+)/([\w-]+)/(config\b|previews/[\w.-]*\w|\w+#\w+)`
+
+// inTeamWords names the secrets of services without their paths, for someone with only team roles.
+// The text must have no command that takes a path.
+func (t *target) inTeamWords(text string) string {
+	paths := regexp.MustCompile(`\b` + regexp.QuoteMeta(t.stored.Mount) + servicePath)
+	if !paths.MatchString(text) || !t.speaksTeamWords() {
+		return text
+	}
+	return paths.ReplaceAllStringFunc(text, func(path string) string {
+		m := paths.FindStringSubmatch(path)
+		s := project.Selection{Service: m[1], Environment: m[2]}
+		if strings.Contains(m[3], "#") {
+			return s.String() + " " + strings.TrimSuffix(m[3], "#value")
+		} else if preview, isPreview := strings.CutPrefix(m[3], "previews/"); isPreview {
+			s.Preview = preview
+		}
+		return s.String()
+	})
+}
+
+func (t *target) speaksTeamWords() bool {
+	if t.hasOnlyTeamRoles == nil {
+		t.hasOnlyTeamRoles = new(cli.HasOnlyTeamRoles(t.c))
+	}
+	return *t.hasOnlyTeamRoles
+}
+
+func (t *target) placeName(p *conclavev1.VariablePlace) string {
 	if p.Service == "" {
-		return strings.TrimSuffix(p.Path+"#"+p.Field, "#")
+		return t.inTeamWords(strings.TrimSuffix(p.Path+"#"+p.Field, "#"))
 	}
 	return fmt.Sprintf("%s (%s) %s", p.Service, p.Environment, p.Field)
 }

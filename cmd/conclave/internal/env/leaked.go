@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func leakedCommand() *cobra.Command {
@@ -48,13 +49,13 @@ that value, and a new value does not revoke it: do that at its issuer.`,
 		case err != nil:
 			return err
 		case yes || t.dryRun():
-			return cli.ShowMessage(c, out, cli.Line(leakText(out)+"\n"+t.leakSteps(in, out)))
+			return cli.ShowMessage(c, out, cli.Line(t.leakText(out)+"\n"+t.leakSteps(in, out)))
 		}
 		question := "Mark " + join(names) + " as leaked?"
 		if in.Undo {
 			question = "Remove the leak marks of " + join(names) + "?"
 		}
-		c.PrintErrln(leakText(out))
+		c.PrintErrln(t.leakText(out))
 		if err := cli.Confirm(c, "%s", question); err != nil {
 			return err
 		}
@@ -69,7 +70,7 @@ that value, and a new value does not revoke it: do that at its issuer.`,
 	})
 }
 
-func leakText(r *conclavev1.LeakReport) string {
+func (t *target) leakText(r *conclavev1.LeakReport) string {
 	var lines, users []string
 	readers := map[string][]string{}
 	row := func(label string, texts ...string) {
@@ -109,7 +110,7 @@ func leakText(r *conclavev1.LeakReport) string {
 	for _, note := range r.Notes {
 		lines = append(lines, cli.Printable(note))
 	}
-	return strings.Join(lines, "\n")
+	return t.inTeamWords(strings.Join(lines, "\n"))
 }
 
 func (t *target) leakSteps(in *conclavev1.LeakRequest, r *conclavev1.LeakReport) string {
@@ -137,7 +138,7 @@ func (t *target) leakSteps(in *conclavev1.LeakRequest, r *conclavev1.LeakReport)
 		text += " A new value does not revoke the old one.\nRevoke it at its issuer, and store a new one:" + strings.Join(slices.Compact(marked), "")
 	}
 	if len(scheduled) > 0 {
-		text += "\nIt has a rotator. A team admin replaces it without a grace period:" + strings.Join(slices.Compact(scheduled), "")
+		text += "\nIt has a schedule. A team admin replaces it without a grace period:" + strings.Join(slices.Compact(scheduled), "")
 	}
 	if len(skipped) > 0 {
 		text += "\nThe skipped places are not marked. If they have the same credential, replace it too:" + strings.Join(slices.Compact(skipped), "")
@@ -158,7 +159,7 @@ func offerRotations(c *cobra.Command, r *conclavev1.LeakReport) error {
 		if err := cli.Call(c, "write", "sys/rotation/rotate/"+p.Path, &conclavev1.RotateRequest{Compromised: true}, new(conclavev1.RotationImpact)); err != nil {
 			return err
 		}
-		c.PrintErrln("Started the rotation. Check it with:", cli.CommandLine(c, "rotation why "+cli.Printable(p.Path)))
+		c.PrintErrln("Started the rotation. Check it with:", cli.CommandLine(c, "rotation why "+advice.Quote(cli.Printable(p.Path))))
 	}
 	return nil
 }

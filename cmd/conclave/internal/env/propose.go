@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/changeview"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // proposing adds --propose to a command that has all its other flags.
@@ -48,7 +49,7 @@ func (t *target) propose(change *conclavev1.ChangeVariablesRequest) error {
 	if change.DryRun {
 		return cli.ShowMessage(t.c, out, cli.Linef("Dry run: the change can be proposed to %s.", reviewers))
 	}
-	text := fmt.Sprintf("Proposed %s to %s.\nUntil %s, one of them can run: conclave approval approve %[1]s", out.Request.Id, reviewers, cli.FormatTime(out.Request.Expires.AsTime()))
+	text := fmt.Sprintf("Proposed %s to %s.\nUntil %s, one of them can run: conclave approval approve %[1]s", advice.Quote(out.Request.Id), reviewers, cli.FormatTime(out.Request.Expires.AsTime()))
 	if out.Request.Url != nil {
 		text += "\nOr open: " + cli.Printable(out.Request.GetUrl())
 	}

@@ -46,6 +46,8 @@ func (t *target) setDelivered(args []string, ref bool) (err error) {
 	return t.confirmChange(in, func(_ *target, plan *conclavev1.VariableChanges) bool {
 		if from != "" {
 			cli.Warn(t.c, "Vault and AWS clients cannot read an environment with variables from roles")
+		} else if file && cli.HasOnlyTeamRoles(t.c) {
+			cli.Warn(t.c, "a program gets the path of a file only through `conclave run`")
 		} else if file {
 			cli.Warn(t.c, "files require `conclave run`, the agent, or the sync controller with sync.files=true; Vault clients get the contents")
 		}

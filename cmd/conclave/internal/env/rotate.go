@@ -213,7 +213,7 @@ func (x *rotation) watch(first *conclavev1.ScheduleStatus, finishing bool) error
 	s, err := x.follow(first, watchTime, func(s *conclavev1.ScheduleStatus) bool {
 		sayOnce(s.State.ReturningTo != nil && s.State.Step != "", x.wayBackProgress(s))
 		isSlow := s.State.Step == "create" && time.Since(began) > 10*time.Second
-		sayOnce(isSlow && !x.in.Here && s.Schedule.Worker != "", "Waiting for a worker of "+s.Schedule.Worker+" that has the rotator "+s.Schedule.Rotator+".")
+		sayOnce(isSlow && !x.in.Here && s.Schedule.Worker != "", "Waiting for a program of "+s.Schedule.Worker+" that can rotate with "+s.Schedule.Rotator+".")
 		switch client.RotationOutcome(s.State) {
 		case "running":
 			return false

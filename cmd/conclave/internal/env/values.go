@@ -79,7 +79,7 @@ func (t *target) exported(e *reference.Environment) (map[string]string, error) {
 		values[x.Name] = v.Value
 	}
 	if omitted != nil {
-		return values, cli.Incomplete(t.c, "an export omits %s, because only `conclave run` and the agent deliver files and issue credentials", join(omitted))
+		return values, cli.Incomplete(t.c, "an export omits %s, because a file or a short-lived credential needs `conclave run`", join(omitted))
 	}
 	return values, nil
 }

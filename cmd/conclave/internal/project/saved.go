@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/object"
 	"github.com/conclave-secrets/conclave/internal/plainjson"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -79,7 +80,7 @@ func (f File) confirm(c *cobra.Command, cluster string) error {
 	}
 	if !cli.Interactive() {
 		return cli.Usagef("%s names %s, which you have not confirmed for this checkout and cluster; add --service %[2]s, or run `%s` once",
-			cli.Printable(f.Path()), f.Service, cli.CommandLine(c, "env init "+f.Service))
+			cli.Printable(f.Path()), f.Service, cli.CommandLine(c, "env init "+advice.Quote(f.Service)))
 	}
 	if yes, _ := cli.AskYesNo(c, cli.Printable(fmt.Sprintf("Use the variables of %s (%s) in %s?", f.Service, cluster, f.Dir))); !yes {
 		return errors.New("the project file was not confirmed; select another service with --service")

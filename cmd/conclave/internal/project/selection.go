@@ -16,9 +16,12 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 const defaultEnvironment = "dev"
+
+var environmentName = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 
 // Selection is an environment of a service.
 type Selection struct {
@@ -191,16 +194,31 @@ func (s Selection) Describe(ctx context.Context, cluster *client.Client) (*concl
 	if err != nil {
 		return nil, err
 	}
-	return Environment(service, s.Environment)
+	return Environment(ctx, cluster, service, s.Environment)
 }
 
 // Environment returns one environment of a service.
-func Environment(service *conclavev1.ServiceVariables, name string) (*conclavev1.ServiceEnvironment, error) {
+func Environment(ctx context.Context, cluster *client.Client, service *conclavev1.ServiceVariables, name string) (*conclavev1.ServiceEnvironment, error) {
 	if i := slices.Index(Environments(service), name); i >= 0 {
-		return service.Environments[i], nil
+		e := service.Environments[i]
+		cli.NameSecret(e.Mount+"/"+e.Path, Selection{Service: service.Owner + "/" + service.Name, Environment: name}.String())
+		return e, nil
 	}
-	return nil, fmt.Errorf("%s/%s has no environment %q; use one of %s, or add it with `%s`",
-		service.Owner, service.Name, name, strings.Join(Environments(service), ", "), advice.Command("env init %s --env NAME", service.Owner+"/"+service.Name))
+	id := service.Owner + "/" + service.Name
+	err := fmt.Errorf("%s has no environment %q; use one of %s", id, name, strings.Join(Environments(service), ", "))
+	if !environmentName.MatchString(name) {
+		return nil, err
+	}
+	return nil, fmt.Errorf("%w. If it is missing, %s", err, advice.AddEnvironment(id, name, TeamLacks(ctx, cluster, service.Owner, name)))
+}
+
+// TeamLacks reports whether the caller sees a team that does not have an environment.
+func TeamLacks(ctx context.Context, cluster *client.Client, team, environment string) bool {
+	all := new(conclavev1.ListTeamsResponse)
+	_ = cli.Request(ctx, cluster, "read", "sys/teams", new(conclavev1.Nothing), all) // it only selects advice
+	return slices.ContainsFunc(all.Teams, func(t *conclavev1.Team) bool {
+		return t.Name == team && !slices.ContainsFunc(t.Environments, func(e *conclavev1.TeamEnvironment) bool { return e.Name == environment })
+	})
 }
 
 // Environments returns the names of a service's environments.

@@ -34,7 +34,7 @@ func selectService(c *cobra.Command, o agent.Options) (*project.Selection, error
 	}
 	s, err := project.Select(c, project.ToRead)
 	if errors.Is(err, project.ErrNoFile) {
-		err = cli.Usagef("no secrets specified: add --path PATH or --service TEAM/NAME, or run `conclave env init TEAM/NAME` in your checkout")
+		err = cli.Usagef("no secrets specified: run `conclave env init TEAM/NAME` in your checkout, or add --service TEAM/NAME or --path PATH")
 	}
 	return &s, err
 }

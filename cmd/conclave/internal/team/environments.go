@@ -45,7 +45,7 @@ all environments. It fails while secrets remain, unless you add --purge.`,
 			}
 			secrets := count(uint32(len(plan.Secrets)), "secret")
 			if len(plan.Secrets) > 0 && !purge {
-				return fmt.Errorf("%s still has %s, such as %s/%s; add --purge to destroy all of them", args[1], secrets, plan.Mount, cli.Printable(plan.Secrets[0]))
+				return fmt.Errorf("%s still has %s, such as %s; add --purge to destroy all of them", args[1], secrets, cli.Printable(titlesOf([]string{plan.Mount + "/" + plan.Secrets[0]})[0]))
 			}
 			if err := cli.Confirm(c, "%s", removalQuestion(args[0], args[1], plan)); err != nil {
 				return err

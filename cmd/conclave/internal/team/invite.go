@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/access"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // inviteAndAdd prints the invitation even if add fails, because the name is taken by then.
@@ -33,6 +34,8 @@ func inviteAndAdd(c *cobra.Command, path string, in *conclavev1.AddTeamMemberReq
 	switch {
 	case errors.Is(err, client.ErrAlreadyExists):
 		return fmt.Errorf("omit --invite to add a person who has a login: %w", err)
+	case errors.Is(err, client.ErrDenied) && cli.HasOnlyTeamRoles(c):
+		return &client.Error{Reason: client.ErrDenied, Message: "a team role does not allow inviting" + advice.AskAnOperator}
 	case errors.Is(err, client.ErrDenied):
 		return fmt.Errorf("a team role does not allow inviting; ask an operator, or if you are one, add --context ops: %w", err)
 	case err != nil:

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+)
+
+// HasOnlyTeamRoles reports whether output should omit paths and policies, which the caller does not
+// work with.
+func HasOnlyTeamRoles(c *cobra.Command) bool {
+	out, err := CallRoute(c, "read", "sys/internal/ui/permissions", new(conclavev1.PermissionsRequest), new(conclavev1.PermissionsResponse))
+	return err == nil && out.GetOnlyTeamRoles()
+}
+
+// titles has a name such as "web/shop (dev)" for each secret with variables that the command uses.
+var titles sync.Map
+
+// NameSecret says which environment a secret stands for. The SDK and the agent know only its path.
+func NameSecret(path, title string) { titles.Store(path, title) }
+
+// inTeamWords replaces the paths that begin the parts of an error, for a caller who knows none.
+func inTeamWords(c *cobra.Command, text string) string {
+	named := text
+	for path, title := range titles.Range {
+		named = strings.ReplaceAll(named, path.(string)+": ", title.(string)+": ")
+	}
+	if named != text && (os.Getenv("CONCLAVE_SERVICE") != "" || HasOnlyTeamRoles(c)) {
+		return named
+	}
+	return text
+}
