@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/pemtext"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/tree"
@@ -213,9 +214,9 @@ func (h *Host) reportExpiry(r *Report, f *file, s *secret, now time.Time) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		switch c := all[name]; {
 		case c.leaf == nil || key.keyID != "" && !c.certifies(key.keyID):
-			r.remains("%s is not the certificate of %s, so the next start can fail. Run `conclave adopt replace %s @FILE` with the key and its certificate.", name, f.Path, s.name())
+			r.remains("%s is not the certificate of %s, so the next start can fail. Run `conclave adopt replace %s @FILE` with the key and its certificate.", name, f.Path, advice.Quote(s.name()))
 		case c.leaf.NotAfter.Sub(now) < expiryWarning:
-			r.remains("The certificate in %s is valid only until %s. Run `conclave adopt replace %s @FILE` with a key and its new certificate.", name, span.Date(c.leaf.NotAfter), s.name())
+			r.remains("The certificate in %s is valid only until %s. Run `conclave adopt replace %s @FILE` with a key and its new certificate.", name, span.Date(c.leaf.NotAfter), advice.Quote(s.name()))
 		}
 	}
 }

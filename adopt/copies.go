@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/tree"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -213,7 +214,7 @@ func (h *Host) checkCopies(ctx context.Context, s *secret, others []*secret) err
 		}
 		for _, old := range versions {
 			if old != s.value && strings.TrimSpace(old) != "" && o.contains(strings.TrimSpace(old)) {
-				return fmt.Errorf("%s still has an earlier value, and its programs may be locked out; run `conclave adopt replace %s` where it is adopted", o.location, o.name())
+				return fmt.Errorf("%s still has an earlier value, and its programs may be locked out; run `conclave adopt replace %s` where it is adopted", o.location, advice.Quote(o.name()))
 			}
 		}
 	}

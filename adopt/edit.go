@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/private"
@@ -31,7 +32,7 @@ func (h *Host) Edit(ctx context.Context, name string, store []string, editor fun
 	case !h.journal.ReadOnly || !h.linked(f) || len(h.unchecked()) > 0:
 		return nil, errors.New("the file is writable, its link was replaced, or the adoption is unfinished; repeat `conclave adopt` first")
 	case f.whole():
-		return nil, fmt.Errorf("the whole file is a secret; run `conclave adopt replace %s @FILE`", f.Parts[1].Secret.name())
+		return nil, fmt.Errorf("the whole file is a secret; run `conclave adopt replace %s @FILE`", advice.Quote(f.Parts[1].Secret.name()))
 	}
 	unlock, err := h.lock()
 	if err != nil {

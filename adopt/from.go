@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/tree"
@@ -123,7 +124,7 @@ func (h *Host) compile(ctx context.Context, f *file, text []byte, secrets map[lo
 		case s == nil:
 			return fmt.Errorf("the placeholder on line %d names no adopted secret of %s; see `conclave adopt status` on an adopted server, and use the full path for another service's secret", lineOf(text, string(mark)), h.app())
 		case s.custom[rawKey] != "" && codec.Rejects("raw-base64", s.value):
-			return fmt.Errorf("%s is stored with the escapes of its file, so a program could read another value here; first run `conclave adopt replace %[1]s`", s.name())
+			return fmt.Errorf("%s is stored with the escapes of its file, so a program could read another value here; first run `conclave adopt replace %[1]s`", advice.Quote(s.name()))
 		case s.whole && !bytes.Equal(bytes.TrimSpace(text), mark):
 			return fmt.Errorf("%s is a whole file, so the template must have only its placeholder", s.name())
 		case s.whole:

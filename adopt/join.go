@@ -61,7 +61,7 @@ func (h *Host) checkJoin(s, other *secret) error {
 	}
 	switch {
 	case other.value != s.value:
-		return fmt.Errorf("their values differ; rotate each, or use `conclave adopt replace %s`", other.name())
+		return fmt.Errorf("their values differ; rotate each, or use `conclave adopt replace %s`", advice.Quote(other.name()))
 	case isOtherAccount(other.account, s.account):
 		return fmt.Errorf("%s belongs to %s; omit it", other.name(), other.account)
 	case other.account != nil && !other.account.Same(s.account) && h.addresses(s.location) == nil: // no login would compare them
@@ -74,7 +74,7 @@ func (h *Host) checkNotRotating(ctx context.Context, s *secret) error {
 	next, _, err := h.pending(ctx, s)
 	state, stateErr := h.progress(ctx, s)
 	if err = cmp.Or(err, stateErr); err == nil && next+state.GetStep() != "" {
-		return fmt.Errorf("the rotation of %s is unfinished; first repeat `conclave adopt rotate %[1]s`", s.name())
+		return fmt.Errorf("the rotation of %s is unfinished; first repeat `conclave adopt rotate %[1]s`", advice.Quote(s.name()))
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // reportRemnants names the other servers and the unused secrets that keep an earlier value.
@@ -68,7 +69,7 @@ func (h *Host) reportUnused(ctx context.Context, r *Report, c *catalog, s *secre
 		}
 		for _, old := range versions {
 			if old != "" && old != s.value && e.contains(old) {
-				r.remains("%s has an earlier value of %s, which keeps its leak open, and no adopted file uses it. If nothing else needs it, run `conclave kv metadata purge %[1]s`.", e.location, s.name())
+				r.remains("%s has an earlier value of %s, which keeps its leak open, and no adopted file uses it. If nothing else needs it, run `conclave kv metadata purge %[1]s`.", advice.Quote(e.location.String()), s.name())
 				break
 			}
 		}

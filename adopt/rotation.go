@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/rotator"
@@ -172,7 +173,7 @@ func (x *Rotation) checkLogins(ctx context.Context, s *secret) error {
 	}
 	isAdministrative := slices.ContainsFunc(slices.Concat(named, further), func(a account.Route) bool { return a.Facts.Administrative })
 	if isAdministrative && len(x.options.Names) == 0 {
-		return fmt.Errorf("not rotated, because it is an administrative account; run `conclave adopt rotate %s`", s.name())
+		return fmt.Errorf("not rotated, because it is an administrative account; run `conclave adopt rotate %s`", advice.Quote(s.name()))
 	}
 	hasOtherHosts := slices.ContainsFunc(s.servers(), func(other server) bool { return other.Host != x.host.name })
 	for _, a := range named {
@@ -279,7 +280,7 @@ func (h *Host) verify(ctx context.Context, s *secret, r *Report) error {
 	var earlier, tested []string
 	for n := min(s.number(retiredKey)+1, s.version-1); n < s.version; n++ {
 		if versions[n] == "" {
-			return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, s.name())
+			return fmt.Errorf("not verified, because version %d cannot be read; if it is dead, run `conclave adopt replace %s --revoked`", n, advice.Quote(s.name()))
 		}
 		earlier = append(earlier, versions[n])
 	}

@@ -254,7 +254,7 @@ func (x *Rotation) copies(ctx context.Context, s *secret) (all []string, err err
 	}
 	if len(joinable) > 0 {
 		all[len(all)-1] += fmt.Sprintf(" (if it is another account's, first run `conclave adopt rotate %s --account URL`; only if the files use one account, join the secrets with `%s`)",
-			joinable[len(joinable)-1].name(), x.joinCommand(s, joinable))
+			advice.Quote(joinable[len(joinable)-1].name()), x.joinCommand(s, joinable))
 	}
 	return all, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/rotator"
@@ -163,7 +164,7 @@ func checkNotRejected(secrets map[location]*secret) error {
 	for _, s := range secrets {
 		if s != nil && s.custom[exposure.RejectedVersion] == fmt.Sprint(s.version) {
 			return fmt.Errorf("the cluster has lost a rotation of %s, and the database rejects its password; "+
-				"if this server's file still has the working one, store it with `conclave kv patch %s %s=-` before a reboot", s.name(), s.location, s.field)
+				"if this server's file still has the working one, store it with `conclave kv patch %s %s=-` before a reboot", s.name(), advice.Quote(s.location.String()), advice.Quote(s.field))
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/exposure/logins"
 	"github.com/conclave-secrets/conclave/rotator/account"
@@ -195,7 +196,7 @@ func (h *Host) confirmed(ctx context.Context, s *secret) error {
 	}
 	if len(silent) > 0 && s.recordOf(silent[0].serial) != nil {
 		return fmt.Errorf("version %d is not confirmed by %s; run `conclave adopt status` there, or if %s no longer exists, `conclave delete sys/apps/%s/servers/%s`",
-			s.version, names(silent), silent[0].Host, s.recordOf(silent[0].serial).App, silent[0].serial)
+			s.version, names(silent), silent[0].Host, advice.Quote(s.recordOf(silent[0].serial).App), advice.Quote(silent[0].serial))
 	}
 	if len(silent) > 0 {
 		return fmt.Errorf("version %d is not confirmed by %s; run `conclave adopt status` there", s.version, names(silent))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -134,26 +135,26 @@ func (h *Host) advise(ctx context.Context, r *Report, s *secret) bool {
 	case s.unverified():
 		versions, err := h.history(ctx, s)
 		if s.repeats(versions, s.value) {
-			r.remains("%s has an exposed or earlier value again. Keep it valid, get a new one from its issuer, then run `conclave adopt replace %s`.", s, s.name())
+			r.remains("%s has an exposed or earlier value again. Keep it valid, get a new one from its issuer, then run `conclave adopt replace %s`.", s, advice.Quote(s.name()))
 		} else if pending := h.stillNeeded(ctx, s, versions); pending != nil && !errors.Is(pending, client.ErrDenied) {
 			r.remains("%s: keep the old value valid, because %v.", s, pending)
 		} else if err = cmp.Or(err, pending); err != nil {
 			r.remains("%s: cannot tell whether the old value is still in use: %v. Run `conclave adopt status` with --login.", s, err)
 		} else if isWholeFile {
-			r.remains("%s: revoke the old values that the file no longer has, renew any others, then run `conclave adopt replace %s --revoked`.", s, s.name())
+			r.remains("%s: revoke the old values that the file no longer has, renew any others, then run `conclave adopt replace %s --revoked`.", s, advice.Quote(s.name()))
 		} else {
-			r.remains("%s: revoke the old value at its issuer, then run `conclave adopt replace %s --revoked`.", s, s.name())
+			r.remains("%s: revoke the old value at its issuer, then run `conclave adopt replace %s --revoked`.", s, advice.Quote(s.name()))
 		}
 	case s.exposed() && s.account != nil:
 		r.remains("%s is exposed. Adopt the other servers that use it, then run `conclave adopt rotate`.", s)
 	case s.exposed() && ownKey.MatchString(s.name()):
-		r.remains("%s is exposed. Warning: encrypted data or sessions may depend on it. Follow its program's procedure for changing keys before you run `conclave adopt replace %s`.", s, s.name())
+		r.remains("%s is exposed. Warning: encrypted data or sessions may depend on it. Follow its program's procedure for changing keys before you run `conclave adopt replace %s`.", s, advice.Quote(s.name()))
 	case s.exposed() && isWholeFile:
-		r.remains("%s is exposed, and is a whole file; `conclave adopt status` says how to change that. Otherwise renew every credential in it, then run `conclave adopt replace %s @FILE`.", s, s.name())
+		r.remains("%s is exposed, and is a whole file; `conclave adopt status` says how to change that. Otherwise renew every credential in it, then run `conclave adopt replace %s @FILE`.", s, advice.Quote(s.name()))
 	case s.exposed() && mayBePassword:
-		r.remains("%s is exposed. For a database, run `conclave adopt rotate %s --account URL`. Otherwise, if no encrypted data depends on it, get a new value from its issuer, then run `conclave adopt replace %[2]s`.", s, s.name())
+		r.remains("%s is exposed. For a database, run `conclave adopt rotate %s --account URL`. Otherwise, if no encrypted data depends on it, get a new value from its issuer, then run `conclave adopt replace %[2]s`.", s, advice.Quote(s.name()))
 	case s.exposed():
-		r.remains("%s is exposed. If no encrypted data depends on it, get a new value from its issuer, then run `conclave adopt replace %s`.", s, s.name())
+		r.remains("%s is exposed. If no encrypted data depends on it, get a new value from its issuer, then run `conclave adopt replace %s`.", s, advice.Quote(s.name()))
 	default:
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/tree"
 )
 
@@ -207,7 +208,7 @@ func (h *Host) withdraw(ctx context.Context, restored map[string]string, r *Repo
 		return err
 	}
 	if state, _ := agent.Probe(h.rendered()); state.Ready {
-		r.remains("Stop `conclave agent --config %s`, and no longer start it at boot.", h.configFile())
+		r.remains("Stop `conclave agent --config %s`, and no longer start it at boot.", advice.Quote(h.configFile()))
 	}
 	if err := h.clearDirectory(restored); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/backup"
 	"github.com/conclave-secrets/conclave/core/operate/health"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -33,7 +34,7 @@ func (c *Core) advice(v *state.View, s *conclavev1.StatusResponse, now time.Time
 		warn(operators < 2, "fewer than two operators have a certificate with full access; run 'conclave auth invite NAME --operator'")
 	}
 	warn(s.FirstRootToken != "", "the initial root token is still valid, although 'conclave operator generate-root' can create one when needed; "+
-		"once every operator can log in, run 'conclave token revoke "+s.FirstRootToken+"'")
+		"once every operator can log in, run 'conclave token revoke "+advice.Quote(s.FirstRootToken)+"'")
 
 	var node NodeFacts
 	if c.cfg.Facts != nil {

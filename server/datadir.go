@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -200,7 +201,7 @@ func checkLog(data string, i *identity) error {
 		return err
 	case i != nil && i.Started && (log == nil || log.Size() == 0): // bolt would initialize an empty file
 		return fmt.Errorf("the Raft log of this node is missing from %s or empty, and starting without it could make the cluster lose data: "+
-			"run 'conclave operator remove %s', empty the data directory except for the audit directory, and join the node again. %s", dir, i.ID, cluster.LastCopyAdvice)
+			"run 'conclave operator remove %s', empty the data directory except for the audit directory, and join the node again. %s", dir, advice.Quote(i.ID), cluster.LastCopyAdvice)
 	case i != nil || log == nil:
 		return nil
 	}

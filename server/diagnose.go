@@ -18,6 +18,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/operate/seals"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/socket"
 	"github.com/conclave-secrets/conclave/internal/stall"
 	"github.com/conclave-secrets/conclave/internal/textfile"
@@ -259,7 +260,7 @@ func (d *diagnosis) checkSeals(ctx context.Context, f *findings) {
 	}
 	for _, name := range config.Unconfigured() {
 		f.add(Failed, "%s: this node has a copy of the root key for the seal, but the configuration has no block for it; "+
-			"restore the block, or run 'conclave operator seals remove %[1]s'", name)
+			"restore the block, or run 'conclave operator seals remove %[1]s'", advice.Quote(name))
 	}
 	if len(d.cfg.Seals) == 0 {
 		f.add(Skipped, "no seal is configured, so a cold start requires key shares")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/copies"
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -45,5 +46,5 @@ func duplicateText(d copies.Duplicate) string {
 func moveText(m copies.Move) string {
 	return fmt.Sprintf("%s has moved from %s to %s, and the move is not approved: run 'conclave operator approve-move %[1]s %[3]s', "+
 		"or if the cluster is sealed or has no leader, run 'conclave operator unseal' with CONCLAVE_ADDR set to the moved nodes; if it is a copy, stop it",
-		member.NodeID(m.Member), m.From, m.To)
+		advice.Quote(member.NodeID(m.Member)), m.From, advice.Quote(m.To))
 }

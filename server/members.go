@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/operate/member"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/inject"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -156,6 +157,6 @@ func (n *node) hasNewPlace() bool {
 func (n *node) checkRole() {
 	m := member.All(n.state.State())[member.ServerID(n.identity.ID, n.identity.Incarnation)]
 	if m != nil && n.cfg.Replica && !m.Replica {
-		n.logger.Warn("this node may vote: the replica setting applies only when a node joins", "next", "conclave operator role "+m.Id+" replica")
+		n.logger.Warn("this node may vote: the replica setting applies only when a node joins", "next", "conclave operator role "+advice.Quote(m.Id)+" replica")
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/authority"
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/upgrade"
@@ -237,7 +238,7 @@ func (s *setup) joinWith(ctx context.Context, token member.JoinToken) (*birth, e
 	}
 	if out.Format < member.OldestFormat() { // the status has the format only for operators
 		return nil, fault.New(fault.Precondition, "this node cannot join: %s. Run 'conclave operator remove %s', because the cluster already lists it",
-			upgrade.UnsupportedFormat(out.Format), i.ID)
+			upgrade.UnsupportedFormat(out.Format), advice.Quote(i.ID))
 	}
 	i.Format, i.Incarnation, i.GossipKey = out.Format, out.Incarnation, out.GossipKey
 	for _, m := range out.Members {

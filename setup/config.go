@@ -17,6 +17,7 @@ import (
 	"syscall"
 
 	"github.com/conclave-secrets/conclave/deploy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -188,7 +189,7 @@ func (s *setup) checkProcess(ctx context.Context) error {
 	case err != nil && s.managed():
 		return fmt.Errorf("%s is running, but not with the data directory %s; stop it if it belongs to no cluster", unit, s.node.DataDir)
 	case err != nil:
-		return fmt.Errorf("no node is running in %s; start it with 'conclave server --config %s'", s.node.DataDir, s.Config)
+		return fmt.Errorf("no node is running in %s; start it with 'conclave server --config %s'", s.node.DataDir, advice.Quote(s.Config))
 	case s.responds(ctx, server.LocalSocket) != nil:
 		return s.checkPorts()
 	case !s.managed():

@@ -15,6 +15,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func (s *setup) planRecovery() ([]step, error) {
@@ -97,7 +98,7 @@ func (s *setup) collectShares(ctx context.Context, start *conclavev1.StartRootRe
 	}
 	id := status.Nonce
 	if len(s.entered)+1 < int(status.Required) {
-		s.Printf("Exactly %d more of the holders must enter a share here, or run:\n  conclave operator share submit generate-root --id %s", status.Required-1, id)
+		s.Printf("Exactly %d more of the holders must enter a share here, or run:\n  conclave operator share submit generate-root --id %s", status.Required-1, advice.Quote(id))
 	}
 	for last := start.Key; !status.Complete; {
 		share := last

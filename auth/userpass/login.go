@@ -8,6 +8,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
@@ -64,7 +65,7 @@ func (m *method) login(ctx context.Context, call *engine.Call, in *conclavev1.Us
 		return nil, err
 	}
 	if u.User.TotpRequired && u.Factor == nil {
-		return nil, fault.New(fault.Precondition, "this user must have a second factor; set it up with 'conclave write auth/PATH/totp/%s password', where PATH is the auth method's path, such as userpass", name)
+		return nil, fault.New(fault.Precondition, "this user must have a second factor; set it up with 'conclave write auth/PATH/totp/%s password', where PATH is the auth method's path, such as userpass", advice.Quote(name))
 	}
 	foreign := u.Password.GetBcrypt() != ""
 	if foreign {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // findStrangers notes the auth methods of the cluster that may know somebody else by the names that
@@ -44,7 +45,7 @@ func (i *importer) otherCallers(ctx context.Context, at string, m, there *method
 		}
 		return fmt.Sprintf("%s was not imported from this source, so the same name may identify somebody else: "+
 			"move the cluster's method and its logins with `conclave write sys/remount from=%[1]s to=%[1]s-conclave`, "+
-			"or merge the two by writing imported_from=%[2]q to sys/%[1]s/tune; then run the import again with --update", at, m.Accessor), nil
+			"or merge the two by writing imported_from=%[2]q to sys/%[1]s/tune; then run the import again with --update", advice.Quote(at), m.Accessor), nil
 	case "aws":
 		reason, err := i.awsMethod(ctx, at)
 		if errors.Is(err, errForbidden) {

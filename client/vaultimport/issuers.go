@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
@@ -25,7 +26,7 @@ func (i *importer) adviseOnSSHCA(ctx context.Context, mount string) error {
 		return err
 	}
 	i.left(path, "Vault does not export CA keys: import with --snapshot, or run `conclave write %s generate_signing_key=true`, "+
-		"and add its public key to the TrustedUserCAKeys and @cert-authority entries before you remove that of the source", path)
+		"and add its public key to the TrustedUserCAKeys and @cert-authority entries before you remove that of the source", advice.Quote(path))
 	return nil
 }
 
@@ -89,11 +90,11 @@ func (i *importer) adviseOnIssuers(ctx context.Context, mount string) error {
 		}
 		naming := ""
 		if issuer.Name != "" {
-			naming = fmt.Sprintf(", and with the first ID that it prints, `conclave write %s/issuer/ID issuer_name=%s`", mount, issuer.Name)
+			naming = fmt.Sprintf(", and with the first ID that it prints, `conclave write %s/issuer/ID issuer_name=%s`", advice.Quote(mount), advice.Quote(issuer.Name))
 		}
 		i.left(path, "Vault does not export CA keys: import with --snapshot, or create a new issuer that existing clients trust: "+
 			"`conclave write %[1]s/intermediate/generate/internal common_name=NAME --field csr > ca.csr`, %[2]s, "+
-			"`conclave write %[1]s/intermediate/set-signed certificate=@ca.pem`%[3]s; the source must serve the CRL of its own certificates until they expire", mount, sign, naming)
+			"`conclave write %[1]s/intermediate/set-signed certificate=@ca.pem`%[3]s; the source must serve the CRL of its own certificates until they expire", advice.Quote(mount), sign, naming)
 	}
 	return err
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/userpass"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // methodKind is an auth method that the cluster has as well.
@@ -188,7 +189,7 @@ func (i *importer) longerTTL(at string, theirs, ours object) string {
 	if ttl := theirs["default_lease_ttl"]; ttl != nil {
 		usual = string(ttl)
 	}
-	return fmt.Sprintf(longer+"run `conclave write sys/%s/tune default_lease_ttl=%s max_lease_ttl=%d` and import again", at, usual, seconds(theirs["max_lease_ttl"]))
+	return fmt.Sprintf(longer+"run `conclave write sys/%s/tune default_lease_ttl=%s max_lease_ttl=%d` and import again", advice.Quote(at), advice.Quote(usual), seconds(theirs["max_lease_ttl"]))
 }
 
 // matchAccessors finds the auth methods of earlier imports, for the role templates of a run that

@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/randpass"
 )
 
@@ -115,9 +116,9 @@ func (i *importer) rolesOf(ctx context.Context, at string, m *method) error {
 	switch n := secrets.Load(); {
 	case i.Snapshot != nil:
 	case n > 0 && m.Type == "userpass":
-		i.left(folder, "passwords (%d) cannot be read: write new ones before these users log in, with `conclave write %s/NAME password`", n, folder)
+		i.left(folder, "passwords (%d) cannot be read: write new ones before these users log in, with `conclave write %s/NAME password`", n, advice.Quote(folder))
 	case n > 0:
-		i.left(folder, "secret IDs (%d) cannot be read: create new ones with `conclave write %s/NAME/secret-id`", n, folder)
+		i.left(folder, "secret IDs (%d) cannot be read: create new ones with `conclave write %s/NAME/secret-id`", n, advice.Quote(folder))
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // teamsIn returns the teams in a mount of the cluster that the caller can see.
@@ -38,7 +39,7 @@ func (i *importer) teamsIn(ctx context.Context, at string, ours mount) (names []
 func (i *importer) noteTeamDirectories(ctx context.Context, at string, teams []string) {
 	for _, team := range teams {
 		if names, _ := i.from.list(ctx, at+"/metadata/"+team); len(names) > 0 { // copying the secrets reports an error
-			i.remark(at+"/"+team, "the cluster's team %s owns this directory, so its members can have access that Vault did not give them: see `conclave team show %[1]s`", team)
+			i.remark(at+"/"+team, "the cluster's team %s owns this directory, so its members can have access that Vault did not give them: see `conclave team show %[1]s`", advice.Quote(team))
 		}
 	}
 }

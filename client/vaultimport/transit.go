@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/transit"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 var transitEngine = lazily(transit.Engine)
@@ -145,7 +146,7 @@ func (i *importer) transitKey(ctx context.Context, mount, name string, options e
 	case i.ledger != nil:
 		i.remark(path, "its automatic rotation is paused here until `conclave import cutover`")
 	case !found || ours.Period != 0:
-		i.left(path, "both servers would rotate it: run `conclave write %s/config auto_rotate_period=0`, and set the period again after the cut-over", path)
+		i.left(path, "both servers would rotate it: run `conclave write %s/config auto_rotate_period=0`, and set the period again after the cut-over", advice.Quote(path))
 	}
 	_, err = i.reconcile(ctx, it)
 	return err

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/internal/advice"
+	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
 // HasOnlyTeamRoles reports whether the caller is a person who works with teams, and so knows no

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -60,7 +61,7 @@ func (n *Need) Rejection(verb engine.Verb, path string) error {
 // Waiting is the error of the mode Repeat for a request that is not approved yet.
 func (n *Need) Waiting(id string) error {
 	return fault.New(fault.Denied, "the request %s is waiting for approval by %s; after 'conclave approval approve %[1]s', repeat this command",
-		id, describeFactors(n.factors)).WithCode(fault.ApprovalPending, "request_id", id)
+		advice.Quote(id), describeFactors(n.factors)).WithCode(fault.ApprovalPending, "request_id", id)
 }
 
 // Pass uses up the approval of an operation, which may then run. Otherwise it opens a request and
@@ -116,7 +117,7 @@ func (e *entry) use(op *Operation, about *subject) error {
 	case r.State != approved && op.Mode == Repeat:
 		return op.Need.Waiting(r.Id)
 	case r.State != approved: // Vault's clients look for the first words
-		return fault.New(fault.Precondition, "Request needs further approval; see 'conclave approval show %s'", r.Id)
+		return fault.New(fault.Precondition, "Request needs further approval; see 'conclave approval show %s'", advice.Quote(r.Id))
 	}
 	for _, d := range r.Decisions {
 		op.Call.Audit("approved_by", d.Name+" ("+d.EntityId+")")

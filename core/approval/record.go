@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inbox"
 )
@@ -227,14 +228,14 @@ func (e *entry) checkOpen() error {
 	switch e.Request.State {
 	case used:
 		if e.Request.Role != nil {
-			return fault.New(fault.Precondition, "the request %s was already approved; see 'conclave approval show %[1]s'", e.Request.Id)
+			return fault.New(fault.Precondition, "the request %s was already approved; see 'conclave approval show %[1]s'", advice.Quote(e.Request.Id))
 		}
 		if e.isProposal() {
-			return fault.New(fault.Precondition, "the proposal %s was already applied; see 'conclave approval show %[1]s'", e.Request.Id)
+			return fault.New(fault.Precondition, "the proposal %s was already applied; see 'conclave approval show %[1]s'", advice.Quote(e.Request.Id))
 		}
 		return fault.New(fault.Precondition, "the approval request %s was already used; an approval works once, so request another", e.Request.Id)
 	case denied:
-		return fault.New(fault.Precondition, "the approval request %s was denied; see 'conclave approval show %[1]s'", e.Request.Id)
+		return fault.New(fault.Precondition, "the approval request %s was denied; see 'conclave approval show %[1]s'", advice.Quote(e.Request.Id))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -182,7 +183,7 @@ func (s *Router) NoRoute(v *state.View, verb engine.Verb, path string) error {
 	if m != nil {
 		if at, ok := unversioned(m, verb, rest); ok {
 			return fault.New(fault.Unimplemented, "this mount stores unversioned secrets; use 'conclave %s %s'", verb,
-				strings.TrimSuffix(strings.TrimSuffix(path, rest)+at, "/"))
+				advice.Quote(strings.TrimSuffix(strings.TrimSuffix(path, rest)+at, "/")))
 		}
 		var verbs []string
 		for i := range m.Engine.Routes {

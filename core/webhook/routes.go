@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
@@ -107,7 +108,7 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Web
 		}
 	}
 	if len(r.SuspendedBy) > 0 {
-		call.Warn("the webhook is still suspended by a break-glass order; run 'conclave webhook resume %s'", call.Path)
+		call.Warn("the webhook is still suspended by a break-glass order; run 'conclave webhook resume %s'", advice.Quote(call.Path))
 	}
 	r.SeesFindings = SeesFindings(ctx, call.Now)
 	if !r.SeesFindings && slices.ContainsFunc(in.Events, func(pattern string) bool { return strings.HasPrefix(pattern, "finding.") }) {

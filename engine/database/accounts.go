@@ -13,6 +13,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -115,7 +116,7 @@ func (d *databases) targetOf(call *engine.Call, name string) (*target, error) {
 		return nil, err
 	}
 	if !allows(c, call.Path) {
-		return nil, fault.New(fault.Precondition, "connection %s does not allow role %s; add it with 'conclave database config %[1]s allowed_roles=...'", name, call.Path)
+		return nil, fault.New(fault.Precondition, "connection %s does not allow role %s; add it with 'conclave database config %[1]s allowed_roles=...'", advice.Quote(name), call.Path)
 	}
 	return d.target(c, call.Options)
 }

@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -61,7 +62,7 @@ func (d *databases) health(ctx context.Context, call *engine.Call, _ *conclavev1
 	out.Healthy, out.Error = len(problems) == 0, strings.Join(problems, ". Also, ")
 	if found.loginRejected || len(out.RejectedRoles) > 0 {
 		call.Warn("Checks do not send a rejected password again, because that can lock the account. "+
-			"If you fix the account in the database, run 'conclave write MOUNT/reset/%s'", call.Path)
+			"If you fix the account in the database, run 'conclave write MOUNT/reset/%s'", advice.Quote(call.Path))
 	}
 	return out, nil
 }

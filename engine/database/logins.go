@@ -11,6 +11,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/logincheck"
 )
@@ -108,7 +109,7 @@ func (l *staticLogin) result() (text string, rejected bool) {
 	case l.record.Unverified != "":
 		cause = "Conclave could not log in right after the last rotation either, so the account may be limited to other hosts"
 	default:
-		return fmt.Sprintf("the login of the static role %s fails (%s); run 'conclave database rotate %[1]s --mount MOUNT' to set a new password", l.role, cause), true
+		return fmt.Sprintf("the login of the static role %s fails (%s); run 'conclave database rotate %[1]s --mount MOUNT' to set a new password", advice.Quote(l.role), cause), true
 	}
 	return fmt.Sprintf("the password of the static role %s was not tested: %s", l.role, cause), false
 }

@@ -6,6 +6,7 @@ import (
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -28,7 +29,7 @@ func overdue(tx engine.Tx, role string, r *peerv1.DatabaseStaticRecord) (string,
 	if err != nil || !ok || string(mark.Value) != moment(rotated) {
 		return "", err
 	}
-	return fmt.Sprintf("the database rejected the scheduled rotation of static role %s; run 'conclave database rotate %[1]s --mount MOUNT' to retry and see the cause", role), nil
+	return fmt.Sprintf("the database rejected the scheduled rotation of static role %s; run 'conclave database rotate %[1]s --mount MOUNT' to retry and see the cause", advice.Quote(role)), nil
 }
 
 // overdueOf describes the rejected rotations of a connection.

@@ -9,6 +9,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/inject"
 )
@@ -21,7 +22,7 @@ func (d *databases) rotateRoot(ctx context.Context, call *engine.Call, in *concl
 		return nil, err
 	}
 	if c.Current.Username == "" {
-		return nil, fault.New(fault.Precondition, "the connection logs in without a username; write one with 'conclave database config %s username=... password'", call.Path)
+		return nil, fault.New(fault.Precondition, "the connection logs in without a username; write one with 'conclave database config %s username=... password'", advice.Quote(call.Path))
 	}
 	t, err := d.target(c, call.Options)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database/driver"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -119,7 +120,7 @@ func (d *databases) writeStatic(ctx context.Context, call *engine.Call, in *conc
 		err := rotate(ctx, call, t, r, p)
 		if err == nil && r.Role.AlternateUsername != "" {
 			call.Warn("Only the password of %q is rotated now. The other account keeps its present password until the next rotation; "+
-				"run 'conclave database rotate %s --mount MOUNT' if others may know it", r.Pending.Username, call.Path)
+				"run 'conclave database rotate %s --mount MOUNT' if others may know it", r.Pending.Username, advice.Quote(call.Path))
 		}
 		return empty(), err
 	}
@@ -351,7 +352,7 @@ func staticCredentials(_ context.Context, call *engine.Call, _ *conclavev1.Datab
 	}
 	now := served(r)
 	if now == nil {
-		return nil, fault.New(fault.Precondition, "the current password is not known; run 'conclave database rotate %s --mount MOUNT' to set a new one", call.Path)
+		return nil, fault.New(fault.Precondition, "the current password is not known; run 'conclave database rotate %s --mount MOUNT' to set a new one", advice.Quote(call.Path))
 	}
 	out := &conclavev1.DatabaseStaticCredentials{
 		Username: now.Username, Password: now.Password, Ttl: uint64(max(r.Next-call.Now.Unix(), 0)),

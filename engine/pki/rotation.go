@@ -19,6 +19,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -69,7 +70,7 @@ func loadRotation(call *engine.Call) (r rotation, err error) {
 }
 
 func (n *node) rotateCommand() string {
-	return "conclave pki rotate " + n.label() + " --mount " + n.in.Path
+	return "conclave pki rotate " + advice.Quote(n.label()) + " --mount " + advice.Quote(n.in.Path)
 }
 
 func (r rotation) stage() string {

@@ -12,6 +12,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -99,7 +100,7 @@ func (p rotationReport) checkReaders(ctx context.Context) error {
 				return err
 			}
 			if outdated := p.out.OutdatedReaders[earlier:]; len(outdated) > 0 {
-				p.obstacle("readers (%d), such as %s, lack the current %s; wait for them, change their paths, or update a copy from its address with 'conclave read %s/%[3]s'", len(outdated), outdated[0].Address, document, m.Path)
+				p.obstacle("readers (%d), such as %s, lack the current %s; wait for them, change their paths, or update a copy from its address with 'conclave read %s/%[3]s'", len(outdated), outdated[0].Address, advice.Quote(document), advice.Quote(m.Path))
 			}
 			if !complete {
 				p.obstacle("the mount %s has more readers than can be tracked; check them yourself", m.Path)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // A mount can revoke its own intermediate, but verifiers learn of that only from the parent's CRL.
@@ -21,7 +22,7 @@ func (h hierarchy) unlisted(n *node, reason int) (string, error) {
 				return "", err
 			}
 			request, err := h.revokeRequest(signer, n)
-			return problem + "run 'conclave write " + signer.in.Path + "/" + request + " reason=" + reasonName(reason) + "'", err
+			return problem + "run 'conclave write " + advice.Quote(signer.in.Path) + "/" + request + " reason=" + advice.Quote(reasonName(reason)) + "'", err
 		}
 		if list := h.importedCRL(parent.identity); list != nil && list.entries[n.serial].Serial != "" {
 			return "", nil

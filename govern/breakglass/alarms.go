@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/cutoff"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -85,7 +86,7 @@ func (s *Store) alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 	}
 	for _, c := range table.Cutoffs {
 		if slices.Contains(c.Actions, order.Lock) || slices.Contains(c.Actions, order.ReadOnly) {
-			all["lock-"+c.Order] = fmt.Sprintf("incident %s: %s is locked until 'conclave breakglass undo %s'", c.Incident, strings.Join(c.Selector, " "), c.Order)
+			all["lock-"+c.Order] = fmt.Sprintf("incident %s: %s is locked until 'conclave breakglass undo %s'", c.Incident, strings.Join(c.Selector, " "), advice.Quote(c.Order))
 		}
 	}
 	for id := range unfinished(tx.View) {
@@ -94,7 +95,7 @@ func (s *Store) alarms(tx *state.Tx, now time.Time) (map[string]string, error) {
 			return all, err
 		}
 		if why := e.alarm(table); why != "" {
-			all[id] = fmt.Sprintf("incident %s: %s; see 'conclave breakglass status %s'", e.said.Incident, why, id)
+			all[id] = fmt.Sprintf("incident %s: %s; see 'conclave breakglass status %s'", e.said.Incident, why, advice.Quote(id))
 		}
 	}
 	approvers, err := table.Approvers(s.Tokens, tx.View, now)

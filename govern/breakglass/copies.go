@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/copies"
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
@@ -90,7 +91,7 @@ func (s *Store) followCopy(e *entry, tx *state.Tx, t *target) (status, detail st
 	}
 	switch status, detail := r.Status(tx.View); {
 	case status == copies.Unmanaged:
-		return order.Manual, "no sync updates it: delete it in its store, and run 'conclave sync forget " + r.ID + "'", nil
+		return order.Manual, "no sync updates it: delete it in its store, and run 'conclave sync forget " + advice.Quote(r.ID) + "'", nil
 	case status == copies.Pending:
 		return order.Waiting, detail, nil
 	case copied.HasLeaked():

@@ -182,7 +182,7 @@ func (s createdSearch) findLogins(at string, m *mount.Mount) error {
 			case roles.Proofs == nil:
 				s.addCreated(m.Prefix+record, shown, "user "+path.Base(role), creator, "conclave delete "+advice.Quote(shown)).Role = role
 			default:
-				revocation := "conclave write " + advice.Quote(shown+"/secret-id-accessor/destroy") + " secret_id_accessor=" + path.Base(record)
+				revocation := "conclave write " + advice.Quote(shown+"/secret-id-accessor/destroy") + " secret_id_accessor=" + advice.Quote(path.Base(record))
 				s.addCreated(m.Prefix+record, path.Base(record), kindSecretID+" "+shown, creator, revocation).Role = role
 			}
 		}

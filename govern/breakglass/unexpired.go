@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/order"
 )
 
@@ -66,7 +67,7 @@ func (f *search) findIdentityTokens(in *space) error {
 		}
 		t := f.add(in, kindUnexpired, r.Path, r.Path, "identity tokens")
 		t.Ttl = int64(r.TTL / time.Second)
-		t.Shown.Detail = "verifiers accept issued identity tokens until they expire; to withdraw their key, run 'conclave write " + r.Key + "/rotate verification_ttl=0'"
+		t.Shown.Detail = "verifiers accept issued identity tokens until they expire; to withdraw their key, run 'conclave write " + advice.Quote(r.Key) + "/rotate verification_ttl=0'"
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/govern/findings"
 	"github.com/conclave-secrets/conclave/govern/machine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -26,9 +27,9 @@ func (c *check) isRecent(t time.Time) bool { return c.Now.Sub(t) <= machine.Rece
 func (c *check) inventory(s step) error {
 	s.note("Only registered sources are checked.")
 	return c.eachSource(s, func(s step, x *findings.Coverage) {
-		switch list := "conclave findings list --source " + x.Source; {
+		switch list := "conclave findings list --source " + advice.Quote(x.Source); {
 		case !c.isRecent(x.Complete):
-			s.fail("conclave scan --report "+x.Source, "%s has no complete scan in the last %s", x.Source, span.String(machine.Recently))
+			s.fail("conclave scan --report "+advice.Quote(x.Source), "%s has no complete scan in the last %s", x.Source, span.String(machine.Recently))
 		case x.Open > 0:
 			s.fail(list, "%s has open findings: %d", x.Source, x.Open)
 		case x.SelfAccepted > 0:
@@ -47,7 +48,7 @@ func (c *check) ci(s step) error {
 		case c.isRecent(x.CI):
 			s.pass(1)
 		default:
-			s.fail("conclave scan --git --report "+x.Source, "%s has no scan by a service in the last %s", x.Source, span.String(machine.Recently))
+			s.fail("conclave scan --git --report "+advice.Quote(x.Source), "%s has no scan by a service in the last %s", x.Source, span.String(machine.Recently))
 		}
 	})
 }

@@ -58,6 +58,6 @@ func suggestProfile(e *peerv1.MountTable_Entry, add func(detail, command string)
 	at := e.Mount.Path
 	if e = proto.CloneOf(e); mount.SetProfileTTL(e) {
 		add(at+"/ has no default TTL, so credentials last as long as its maximum allows",
-			"conclave write "+advice.Quote("sys/mounts/"+at+"/tune")+" default_lease_ttl="+span.String(time.Duration(mount.DefaultTTL(e))*time.Second))
+			"conclave write "+advice.Quote("sys/mounts/"+at+"/tune")+" default_lease_ttl="+advice.Quote(span.String(time.Duration(mount.DefaultTTL(e))*time.Second)))
 	}
 }

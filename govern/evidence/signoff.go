@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -40,7 +41,7 @@ func checkSignOff(r *record, caller *access.Caller, in *conclavev1.SignOffEviden
 	case !strings.EqualFold(in.Sha256, r.Pack.Sha256):
 		return fault.New(fault.Precondition, "sha256 is not the hash of this pack; download the pack and review it again")
 	case r.Pack.SignOff != nil:
-		return fault.New(fault.AlreadyExists, "%s has already signed off this pack; 'conclave evidence download %s' saves the statement", r.Pack.SignOff.By, r.Pack.Id)
+		return fault.New(fault.AlreadyExists, "%s has already signed off this pack; 'conclave evidence download %s' saves the statement", r.Pack.SignOff.By, advice.Quote(r.Pack.Id))
 	}
 	return engine.CheckLine("the comment", in.Comment, 1024)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/credential/inventory"
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -26,7 +27,7 @@ func (s *Store) closeLeak(ctx context.Context, call *engine.Call, in *conclavev1
 		case f.Closure.GetAllPlaces() && !w.sudo:
 			return errSudo
 		case slices.ContainsFunc(w.known(f), isLive):
-			return fault.New(fault.Precondition, "a credential still has this value; replace or revoke it first, as 'conclave findings show %s' describes", f.id)
+			return fault.New(fault.Precondition, "a credential still has this value; replace or revoke it first, as 'conclave findings show %s' describes", advice.Quote(f.id))
 		}
 		out = &conclavev1.FindingClosure{Reason: in.Reason, ClosedBy: w.caller.Name, Time: timestamppb.New(call.Now), Finding: f.id, AllPlaces: w.sudo, Accounts: f.Accounts}
 		f.Closure = out

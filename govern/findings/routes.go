@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -213,7 +214,7 @@ func (w *viewer) checkApproval(f *finding, seen *conclavev1.FindingAcceptance) e
 	case !a.Expires.AsTime().After(w.now):
 		return fault.New(fault.Precondition, "the acceptance has expired; request a new one")
 	case seen.Reason != "" && seen.Reason != a.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, a.Expires):
-		return fault.New(fault.Precondition, "the reason or expiration has changed; review it again with 'conclave findings show %s'", f.id)
+		return fault.New(fault.Precondition, "the reason or expiration has changed; review it again with 'conclave findings show %s'", advice.Quote(f.id))
 	}
 	return twoperson.CheckIndependent(f.requester(), w.caller)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // The kinds of offenders.
@@ -129,14 +130,14 @@ func (s *Store) describeShared(g *effective.Graph, v *state.View, path string) (
 			return describeProof(v, s.Mounts.ByPrefix(v, id+"/"), method, name)
 		}
 		role := method + "/" + name
-		return &Offender{Identity: role + " (certificate " + certificate + ")", Fix: "conclave read " + role}, nil
+		return &Offender{Identity: role + " (certificate " + certificate + ")", Fix: "conclave read " + advice.Quote(role)}, nil
 	}
 	c, err := s.Tokens.Caller(v, record)
 	switch {
 	case err != nil || !c.Stands(v, g.Now) || !token.IsService(v, c):
 		return nil, err
 	case c.Token == nil:
-		return &Offender{Identity: "certificate:" + c.Name, Fix: "conclave operator cert revoke " + c.ID}, nil
+		return &Offender{Identity: "certificate:" + c.Name, Fix: "conclave operator cert revoke " + advice.Quote(c.ID)}, nil
 	}
 	return &Offender{Identity: "token:" + c.ID, Fix: revokeToken + c.ID}, nil
 }
@@ -151,7 +152,7 @@ func describeProof(v *state.View, m *mount.Mount, method, proof string) (*Offend
 		if slices.Contains(proofs, proof) {
 			return &Offender{
 				Identity: fmt.Sprintf("%s/%s (SecretID %s)", method, role, accessor),
-				Fix:      fmt.Sprintf("conclave write %s/%s/secret-id-accessor/destroy secret_id_accessor=%s", method, role, accessor),
+				Fix:      fmt.Sprintf("conclave write %s/%s/secret-id-accessor/destroy secret_id_accessor=%s", advice.Quote(method), advice.Quote(role), advice.Quote(accessor)),
 			}, nil
 		}
 	}

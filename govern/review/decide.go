@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/effective"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/withdrawal"
 )
@@ -77,7 +78,7 @@ func decide(ctx context.Context, call *engine.Call, in *conclavev1.AccessReviewD
 	}
 	switch {
 	case len(decisions) > 0:
-		return nil, fault.New(fault.Invalid, "the review does not have %d of these grants; see 'conclave access review show %s'", len(decisions), call.Path)
+		return nil, fault.New(fault.Invalid, "the review does not have %d of these grants; see 'conclave access review show %s'", len(decisions), advice.Quote(call.Path))
 	case counts[remove] > maxRemovals:
 		return nil, fault.New(fault.Exhausted, "a review can remove at most %d grants; remove the rest in the next review", maxRemovals)
 	}
@@ -95,9 +96,9 @@ func (s *Store) signOff(ctx context.Context, call *engine.Call, in *conclavev1.A
 	r := e.Review
 	switch {
 	case r.Undecided > 0:
-		return nil, fault.New(fault.Precondition, "grants without a decision: %d; see 'conclave access review show %s'", r.Undecided, r.Id)
+		return nil, fault.New(fault.Precondition, "grants without a decision: %d; see 'conclave access review show %s'", r.Undecided, advice.Quote(r.Id))
 	case in.Version != r.Version:
-		return nil, fault.New(fault.Precondition, "the decisions have changed; check them again with 'conclave access review show %s'", r.Id)
+		return nil, fault.New(fault.Precondition, "the decisions have changed; check them again with 'conclave access review show %s'", advice.Quote(r.Id))
 	}
 	g, err := s.Effective.Graph(e.tx.View, e.now)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -198,7 +199,7 @@ func (r *request) permitGrants(a *conclavev1.App, grants []*peerv1.AppGrant) err
 			return err
 		}
 		if covers, _ := by.ACL.Covers(p, r.call.Now); !covers && g.Kind != "" {
-			return denied("the app would have more access than you; 'conclave team create %s --short-lived' gives developers these rules: %s", a.Owner, strings.Join(strings.Fields(grantRules(a, "", g)), " "))
+			return denied("the app would have more access than you; 'conclave team create %s --short-lived' gives developers these rules: %s", advice.Quote(a.Owner), strings.Join(strings.Fields(grantRules(a, "", g)), " "))
 		} else if !covers || r.isDenied(g) {
 			return denied("the app would have more access than you; you need read on %s", strings.TrimSuffix(g.Path+" and "+g.MetadataPath, " and "))
 		}

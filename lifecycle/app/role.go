@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/token"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -56,7 +57,7 @@ func (r *request) method(a *conclavev1.App) (*mount.Mount, error) {
 		if k.manual != "" {
 			next = " and configure it (see \"" + k.manual + "\" in the manual)"
 		}
-		return nil, fault.New(fault.Precondition, "no auth method is enabled at auth/%s; an operator must run 'conclave auth enable %s --path %[1]s'%[3]s", a.AuthPath, k.methods[0], next)
+		return nil, fault.New(fault.Precondition, "no auth method is enabled at auth/%s; an operator must run 'conclave auth enable %s --path %[1]s'%[3]s", advice.Quote(a.AuthPath), advice.Quote(k.methods[0]), next)
 	case !slices.Contains(k.methods, m.Engine.Type):
 		return nil, fault.New(fault.Precondition, "auth/%s has the type %s, but the %s identity requires the type %s", a.AuthPath, m.Engine.Type, a.Identity, k.methods[0])
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/policyhistory"
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/enrollment"
 	"github.com/conclave-secrets/conclave/lifecycle/rollout"
@@ -173,7 +174,7 @@ func unreadableText(a *conclavev1.App, paths []string) string {
 	if len(paths) > 1 {
 		which += fmt.Sprintf(" and %d more", len(paths)-1)
 	}
-	return fmt.Sprintf("The app cannot read %s, because the environment label is not %s; run 'conclave kv metadata put PATH --env %[2]s'", which, a.Environment)
+	return fmt.Sprintf("The app cannot read %s, because the environment label is not %s; run 'conclave kv metadata put PATH --env %[2]s'", which, advice.Quote(a.Environment))
 }
 
 // noteDirectory changes nothing: the app's record labels the secrets that are created from now on.

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/enrolltoken"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -172,7 +173,7 @@ func (s *Store) inviteNew(ctx context.Context, call *engine.Call, in *conclavev1
 	t, err := s.createInvitation(ctx, call, &conclavev1.CreateInvitationRequest{Name: in.Name, Replace: isFree}, new(true))
 	if fault.Is(err, fault.AlreadyExists) || err == nil && t.Invitee.Replace != isFree {
 		return nil, fault.New(fault.AlreadyExists, "this name is or was in use; choose another one. To replace an unused invitation, first remove the person from the team. "+
-			"For a lost password, an operator runs 'conclave auth invite %s --reset'", in.Name)
+			"For a lost password, an operator runs 'conclave auth invite %s --reset'", advice.Quote(in.Name))
 	}
 	return t, err
 }
@@ -233,7 +234,7 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 	}
 	invitee.Replace = invitee.EntityId != "" || identity.HasUser(tx.View, a.Mount, a.Name)
 	if len(matches) > 0 && !replace {
-		command := "conclave auth invite " + a.Name + " --reset"
+		command := "conclave auth invite " + advice.Quote(a.Name) + " --reset"
 		if invitee.Operator {
 			command += " --operator"
 		}
@@ -253,7 +254,7 @@ func (s *Store) claimName(call *engine.Call, a *account, invitee *conclavev1.Inv
 		case !slices.ContainsFunc(m.Logins, a.Equal):
 			call.Warn("The invitation is for %s. It neither replaces nor inherits the access of %s", a.Login, s.People.List(tx, call.Now, []*people.Match{m}))
 		case !m.Enabled():
-			return fault.New(fault.Precondition, "%s was offboarded; if the person has returned, run 'conclave write identity/entity/id/%s disabled=false'", a.Login, m.ID)
+			return fault.New(fault.Precondition, "%s was offboarded; if the person has returned, run 'conclave write identity/entity/id/%s disabled=false'", a.Login, advice.Quote(m.ID))
 		default:
 			warnOfCertificates(call, m.Entity, certificates, invitee.Operator)
 		}
@@ -273,7 +274,7 @@ func warnOfCertificates(call *engine.Call, e *identity.Entity, all []*conclavev1
 		switch {
 		case !hasID(e, c.EntityId):
 		case c.RenewalTtlSeconds == 0:
-			call.Warn("The person's certificate %s stays valid; to revoke it, run 'conclave operator cert revoke %s'", c.Name, c.Serial)
+			call.Warn("The person's certificate %s stays valid; to revoke it, run 'conclave operator cert revoke %s'", c.Name, advice.Quote(c.Serial))
 		case !operator:
 			call.Warn("Acceptance revokes the person's operator certificate; to issue a new one, invite again with --operator")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -32,7 +33,7 @@ func (p *plan) checkDestination(tx *state.Tx) error {
 	switch x := tx.View.Index(record); {
 	case x != nil && (x.Gone || x.Version == 0 && p.from.versioned()):
 		return fault.New(fault.AlreadyExists, "a secret already exists at the destination, without a current value; "+
-			"choose another path, or permanently remove its versions with 'conclave kv metadata purge %s'", p.to.path)
+			"choose another path, or permanently remove its versions with 'conclave kv metadata purge %s'", advice.Quote(p.to.path))
 	case x != nil && x.Version > 0:
 		return fault.New(fault.AlreadyExists, "a secret already exists at the destination; choose another path, or copy variables into it with %s", p.copyCommand())
 	case p.to.versioned():

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -79,7 +80,7 @@ func (s Store) revoke(ctx context.Context, call *engine.Call, in *conclavev1.Rev
 		out.Revoked++
 	}
 	for _, c := range p.Certificates {
-		out.Remains = append(out.Remains, "The certificate "+c.Id+" stays valid. If its key is lost, an operator runs 'conclave operator cert revoke "+c.Id+"'.")
+		out.Remains = append(out.Remains, "The certificate "+c.Id+" stays valid. If its key is lost, an operator runs 'conclave operator cert revoke "+advice.Quote(c.Id)+"'.")
 	}
 	return out, nil
 }

@@ -3,6 +3,7 @@ package rotation
 import (
 	"github.com/conclave-secrets/conclave/core/approval/required"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -25,5 +26,5 @@ func (t *secretTx) checkApproved(binding string) error {
 	if err != nil || allowed || t.r.Emergency {
 		return err
 	}
-	return fault.New(fault.Unavailable, "the secret requires approval; allow its webhook with 'conclave approval require --rotator-webhook %s'", name)
+	return fault.New(fault.Unavailable, "the secret requires approval; allow its webhook with 'conclave approval require --rotator-webhook %s'", advice.Quote(name))
 }

@@ -71,7 +71,7 @@ func (x *secret) writtenBack() string {
 	if version == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the current value is that of version %d, which its issuer has rejected; return to the working version with 'conclave kv rollback %s'", version, x.Path)
+	return fmt.Sprintf("the current value is that of version %d, which its issuer has rejected; return to the working version with 'conclave kv rollback %s'", version, advice.Quote(x.Path))
 }
 
 // IdleAdvice says how to revoke an idle password that no rotation will replace.

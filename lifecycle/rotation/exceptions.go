@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/twoperson"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -88,7 +89,7 @@ func (s *Store) approve(ctx context.Context, call *engine.Call, seen *conclavev1
 	case !e.Expires.AsTime().After(call.Now):
 		return nil, fault.New(fault.Precondition, "the exception has expired; request a new one")
 	case seen.Reason != "" && seen.Reason != e.Reason, seen.Expires != nil && !proto.Equal(seen.Expires, e.Expires):
-		return nil, fault.New(fault.Precondition, "the reason or expiration of the exception has changed; review it again with 'conclave rotation why %s'", x.Path)
+		return nil, fault.New(fault.Precondition, "the reason or expiration of the exception has changed; review it again with 'conclave rotation why %s'", advice.Quote(x.Path))
 	}
 	if err := x.checkSecondPerson(access.CallerOf(ctx)); err != nil {
 		return nil, err

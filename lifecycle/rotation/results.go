@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -140,7 +141,7 @@ func (t *secretTx) resetAdvice() string {
 	if Alternates(s) && hasPassed {
 		return "have an administrator reset it with the output of '" + ScheduleCommand(s) + " --sql'"
 	}
-	command := "conclave kv patch " + t.Path + " " + s.Field + "=-"
+	command := "conclave kv patch " + advice.Quote(t.Path) + " " + advice.Quote(s.Field) + "=-"
 	if s.Rotator == Overlap && !hasPassed {
 		return "store the working password with '" + command + "'; if another schedule has replaced it, run '" + ScheduleCommand(s) +
 			" --stop', and use the references that 'conclave env list --show --service TEAM/SERVICE --env ENV' prints for its service"

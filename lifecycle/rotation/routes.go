@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
 	"github.com/conclave-secrets/conclave/engine/schema"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -242,7 +243,7 @@ func (s *Store) endGrace(ctx context.Context, call *engine.Call, _ *conclavev1.R
 		return nil, err
 	}
 	if t.r.Step != stepGrace {
-		return nil, fault.New(fault.Precondition, "no rotation of this secret is in its grace period; see 'conclave rotation why %s'", t.Path)
+		return nil, fault.New(fault.Precondition, "no rotation of this secret is in its grace period; see 'conclave rotation why %s'", advice.Quote(t.Path))
 	}
 	if held, err := t.heldByCopies(); err != nil {
 		return nil, err

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/codec"
 	"github.com/conclave-secrets/conclave/internal/exposure"
@@ -185,7 +186,7 @@ func (t *secretTx) begin(compromised bool) error {
 			time.Unix(t.r.Until, 0).UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	if t.r.Id != "" {
-		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", t.Path)
+		return fault.New(fault.Precondition, "a rotation of this secret is in progress; see 'conclave rotation why %s'", advice.Quote(t.Path))
 	}
 	policy := &conclavev1.RotationPolicy{Rotator: t.rotator().Name}
 	if t.rule != nil {
@@ -270,7 +271,7 @@ func (t *secretTx) apply(to transition) error {
 	case supersede:
 		return t.supersede()
 	}
-	return fault.New(fault.Precondition, "the rotation is already being canceled, or is revoking the previous value; see 'conclave rotation why %s'", t.Path)
+	return fault.New(fault.Precondition, "the rotation is already being canceled, or is revoking the previous value; see 'conclave rotation why %s'", advice.Quote(t.Path))
 }
 
 func (t *secretTx) retryPause() time.Duration {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/conclave-secrets/conclave/core/copies"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
 )
 
@@ -93,7 +94,7 @@ func (y Sync) decide(t *task, remote *destination.Remote) verdict {
 func (y Sync) decideTakeOver(t *task, remote *destination.Remote) verdict {
 	switch {
 	case remote == nil || remote.Deleted || remote.ID != t.RemoteId:
-		return verdict{copies.Conflict, "the original is not in this store; if it was deleted, run 'conclave sync forget " + t.ID + "'"}
+		return verdict{copies.Conflict, "the original is not in this store; if it was deleted, run 'conclave sync forget " + advice.Quote(t.ID) + "'"}
 	case remote.Owner != "" && remote.Owner != t.Owner:
 		return verdict{copies.Conflict, "another sync manages it"}
 	case remote.Version != t.RemoteVersion:

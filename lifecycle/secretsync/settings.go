@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/cloud/content"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/lifecycle/secretsync/destination"
@@ -193,7 +194,7 @@ func (c *scope) checkFormerFields(name string, tasks []*task) error {
 		replaces := func(t *task) bool { return t.Name == r.Name && t.ID != r.ID }
 		if r.Exists && c.created(r) && slices.ContainsFunc(tasks, replaces) {
 			return fault.New(fault.Precondition, "a removed sync created %s with other field settings; choose another prefix, "+
-				"or run 'conclave sync forget %s' to let this sync overwrite it", r.Place(), r.ID)
+				"or run 'conclave sync forget %s' to let this sync overwrite it", r.Place(), advice.Quote(r.ID))
 		}
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/exposure"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
@@ -46,7 +47,7 @@ func (r *request) ownServer() (*peerv1.ServerRecord, error) {
 		return x, err
 	}
 	if r.tx.View.Reaches(r.serverPath(""), maxServers) {
-		return nil, fault.New(fault.Exhausted, "the app has reached the limit of %d servers; run 'conclave delete sys/apps/%s/servers/ID' for those that no longer exist", maxServers, r.id)
+		return nil, fault.New(fault.Exhausted, "the app has reached the limit of %d servers; run 'conclave delete sys/apps/%s/servers/ID' for those that no longer exist", maxServers, advice.Quote(r.id))
 	}
 	x.Server, x.Applied = &conclavev1.AppServer{Id: id, App: r.id}, r.call.Now.Unix()
 	return x, nil
@@ -137,7 +138,7 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, _ *conclavev1.Not
 	case r.tx.View.RevisionOf(path) != 0:
 		return new(conclavev1.Nothing), r.replace(map[string]*peerv1.ServerRecord{path: nil})
 	case !revoked:
-		return nil, fault.New(fault.NotFound, "the app has no such server; run 'conclave read sys/apps/%s/servers'", r.id)
+		return nil, fault.New(fault.NotFound, "the app has no such server; run 'conclave read sys/apps/%s/servers'", advice.Quote(r.id))
 	}
 	return new(conclavev1.Nothing), nil
 }

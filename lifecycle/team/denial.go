@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // MissingRole tells a member of a team which role would allow a denied request, and who can give
@@ -28,7 +29,7 @@ func (s *Store) MissingRole(v *state.View, by *access.Caller, q policy.Question)
 		}
 		if q.Path == "sys/teams/"+name+"/add-environment" || q.Path == "sys/teams/"+name+"/remove-environment" {
 			if t.administers(held) {
-				return "the roles of the team lack this permission until an operator repeats 'conclave team create " + name + "'"
+				return "the roles of the team lack this permission until an operator repeats 'conclave team create " + advice.Quote(name) + "'"
 			}
 			return "this requires the admin role in all environments of " + name
 		}

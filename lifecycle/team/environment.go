@@ -39,7 +39,7 @@ func (r *request) permitEnvironments(t *team) (err error) {
 		return nil
 	}
 	if r.from != "" || !t.administers(r.by.AllPolicies()) {
-		return denied("this requires the admin role in all environments of %s; 'conclave team show %[1]s' lists the admins", t.name)
+		return denied("this requires the admin role in all environments of %s; 'conclave team show %[1]s' lists the admins", advice.Quote(t.name))
 	}
 	for _, x := range t.roles(t.Environments...) {
 		err = cmp.Or(err, r.permitChange(x))

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
@@ -206,7 +207,7 @@ func (p *report) checkOverlap(x role) error {
 
 func errDropsLimit(m *member, x role) error {
 	return fault.New(fault.Precondition, "%s has the role %s in %s, and this would drop a limit; specify the limits again with --service and --ttl, "+
-		"or first remove that role with 'conclave team remove --env %s'", m.name, x.level, x.environment+x.Suffix(), x.environment)
+		"or first remove that role with 'conclave team remove --env %s'", m.name, x.level, x.environment+x.Suffix(), advice.Quote(x.environment))
 }
 
 // hides reports whether the specific rules of a role take away what another one allows.

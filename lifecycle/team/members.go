@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -127,7 +128,7 @@ func (r *request) has(m *member, x role) bool {
 
 func (r *request) checkJoins(m *member) error {
 	if m.entity != nil && m.entity.Disabled {
-		return fault.New(fault.Precondition, "%s is disabled; an operator can run 'conclave write identity/entity/id/%s disabled=false'", m.name, m.id)
+		return fault.New(fault.Precondition, "%s is disabled; an operator can run 'conclave write identity/entity/id/%s disabled=false'", m.name, advice.Quote(m.id))
 	}
 	if m.entity != nil && len(r.loginsOf(m.entity)) == 0 {
 		return fault.New(fault.Precondition, "nobody can log in as the entity %s; specify the person as METHOD:NAME", m.name)
@@ -230,7 +231,7 @@ func (s *Store) remove(ctx context.Context, call *engine.Call, in *conclavev1.Re
 		}
 	}
 	if p.noteRoles(""); len(p.Roles) == 0 && !in.DryRun {
-		next := "see 'conclave team show " + t.name + "'"
+		next := "see 'conclave team show " + advice.Quote(t.name) + "'"
 		if len(p.Remains) > 0 {
 			var roles []string
 			for _, x := range p.Remains {

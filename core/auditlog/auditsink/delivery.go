@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/trail"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -196,6 +197,6 @@ func (s *Store) alarms(d *delivery, all map[string]string) {
 	}
 	if d.cursor.Lost != "" {
 		all["audit-sink-gap/"+d.name] = fmt.Sprintf("the audit sink %s lacks records of %s: %s; send them with 'conclave audit ship', then run 'conclave audit sink acknowledge %[1]s'",
-			d.name, node, d.cursor.Lost)
+			advice.Quote(d.name), node, d.cursor.Lost)
 	}
 }

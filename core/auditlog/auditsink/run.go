@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/domain"
 	"github.com/conclave-secrets/conclave/core/iam/hold"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -330,7 +331,7 @@ func (v *supervisor) watch() {
 			what += fmt.Sprintf(" by %q", r.RetiredBy)
 		}
 		alarms["audit-sink-changed/"+r.Name] = fmt.Sprintf("the audit sink %s was %s at %s; if that was intended, run 'conclave audit sink acknowledge %[1]s'",
-			r.Name, what, span.Date(time.Unix(r.Retired, 0)))
+			advice.Quote(r.Name), what, span.Date(time.Unix(r.Retired, 0)))
 	}
 	for key := range v.raised {
 		if alarms[key] == "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -28,7 +29,7 @@ func (q *Query) mayIssue(p reference.Place) error {
 	}
 	owner, _, _ := strings.Cut(path.Base(p.Path), ".")
 	if team, exists := teams.Find(q.Tx.View, owner); exists && !team.ShortLived {
-		return fault.New(fault.Denied, "permission denied: members can use this role after an operator runs 'conclave team create %s --short-lived'", owner)
+		return fault.New(fault.Denied, "permission denied: members can use this role after an operator runs 'conclave team create %s --short-lived'", advice.Quote(owner))
 	}
 	return fault.New(fault.Denied, "permission denied: this role requires %s on %s, which a team gives only to developers and admins", capability, p)
 }

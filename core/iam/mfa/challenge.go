@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/otp"
 )
@@ -127,7 +128,7 @@ func (c *challenge) choices(e *conclavev1.MFAEnforcement) []*conclavev1.MFAChoic
 
 func (c *challenge) notEnrolled(e *conclavev1.MFAEnforcement) error {
 	return fault.New(fault.Denied, "the login enforcement %s requires MFA, and you have not enrolled; ask an operator to run "+
-		"'conclave write identity/mfa/method/totp/admin-generate method_id=%s entity_id=%s'", e.Name, e.MfaMethodIds[0], c.entity.ID)
+		"'conclave write identity/mfa/method/totp/admin-generate method_id=%s entity_id=%s'", e.Name, advice.Quote(e.MfaMethodIds[0]), advice.Quote(c.entity.ID))
 }
 
 // verify requires one valid passcode for each enforcement. The keys are IDs or names of methods.

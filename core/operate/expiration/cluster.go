@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/alarmid"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/sleep"
@@ -97,7 +98,7 @@ func (s *survey) addOperators(all []*conclavev1.Certificate) {
 // issueCommand issues a certificate with the same access. If its holder runs it, that is a renewal,
 // which keeps the entity and the role of an approver.
 func issueCommand(c *conclavev1.Certificate) string {
-	command := "conclave operator cert issue " + c.Name + " --operator"
+	command := "conclave operator cert issue " + advice.Quote(c.Name) + " --operator"
 	for _, name := range c.Policies {
 		command += " --policy " + name
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/operate/member"
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/kubeapi"
 )
@@ -84,7 +85,7 @@ func (s *Store) Join(ctx context.Context, call *engine.Call, in *conclavev1.Join
 	case r.SuspendedFor != "":
 		return nil, fault.New(fault.Denied, "a break-glass order suspended the join rule; the key holders must consent to it again: see 'conclave operator join-rule set'")
 	case n.isBarred():
-		return nil, fault.New(fault.Denied, "the node %s was removed from the cluster; to let it join again, run 'conclave operator join-rule admit %[1]s'", in.NodeId)
+		return nil, fault.New(fault.Denied, "the node %s was removed from the cluster; to let it join again, run 'conclave operator join-rule admit %[1]s'", advice.Quote(in.NodeId))
 	case n.member != nil && hasKey(n.member, in.CertificateRequest): // the response was lost
 		return s.Members.Readmit(tx, n.member, in, call.Now)
 	case n.member != nil && n.PodUid == pod.UID:

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -84,7 +85,7 @@ func disabledNote(e *conclavev1.Entity) string {
 	if len(e.Aliases) > 0 {
 		name += " (" + e.Aliases[0].Name + ")"
 	}
-	return "the entity " + name + " is disabled, because a lost write disabled or changed it: 'conclave write " + entityByID + e.Id + " disabled=false' enables it"
+	return "the entity " + name + " is disabled, because a lost write disabled or changed it: 'conclave write " + advice.Quote(entityByID+e.Id) + " disabled=false' enables it"
 }
 
 func (c *change) aliasQuery() map[string]any {

@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/crypto/ca"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
@@ -255,7 +256,7 @@ func (s *Store) createJoinToken(_ context.Context, call *engine.Call, in *concla
 }
 
 func errTaken(id string) error {
-	return fault.New(fault.AlreadyExists, "the node %s is already a member; if it lost its data, run 'conclave operator remove %s' and join it again", id, id)
+	return fault.New(fault.AlreadyExists, "the node %s is already a member; if it lost its data, run 'conclave operator remove %s' and join it again", id, advice.Quote(id))
 }
 
 // admit checks a new member, issues its certificate and stores its record.

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/crypto/secret"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -128,7 +129,7 @@ func (s *Store) newSeed(ctx context.Context, c Configured, a *peerv1.ApprovedSea
 	if err == nil && (c.Type != a.Type || seed.Key != a.Key) {
 		seed.Wipe()
 		return nil, fault.New(fault.Precondition, "the configuration selects %s, but the key holders approved %s; correct it, or run 'conclave operator seals add %s'",
-			describe(c.Type, seed.Key), describe(a.Type, a.Key), a.Name)
+			describe(c.Type, seed.Key), describe(a.Type, a.Key), advice.Quote(a.Name))
 	}
 	return seed, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/govern/evidence/collect"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -70,7 +71,7 @@ func Routes(inUse func(tx *state.Tx, name string) bool) []engine.Route {
 			return nil, cmp.Or(err, error(errBuiltIn))
 		}
 		if inUse(tx, call.Path) {
-			return nil, fault.New(fault.Precondition, "a schedule uses the framework; run 'conclave evidence schedule delete %s' first", call.Path)
+			return nil, fault.New(fault.Precondition, "a schedule uses the framework; run 'conclave evidence schedule delete %s' first", advice.Quote(call.Path))
 		}
 		tx.Delete(Prefix + call.Path)
 		return in, nil

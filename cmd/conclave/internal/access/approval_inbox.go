@@ -15,6 +15,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/inbox"
 )
 
@@ -127,7 +128,7 @@ func (a Approvers) approveOther(c *cobra.Command, kind, id string) error {
 	switch {
 	case kind == inbox.Evidence:
 		return fmt.Errorf("a sign-off is for the file that you have read; run '%s', and then '%s'",
-			cli.CommandLine(c, "evidence download "+cli.Printable(id)+" --out pack.zip"), cli.CommandLine(c, "evidence sign-off pack.zip"))
+			cli.CommandLine(c, "evidence download "+advice.Quote(cli.Printable(id))+" --out pack.zip"), cli.CommandLine(c, "evidence sign-off pack.zip"))
 	case a[kind] == nil:
 		return cli.Usagef("--kind must be %s", kindNames)
 	case c.Flags().Changed("comment"):

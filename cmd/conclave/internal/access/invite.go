@@ -80,6 +80,6 @@ func explainInvitation(c *cobra.Command, t *conclavev1.EnrollmentToken) {
 	}
 	c.PrintErrf("You could accept it yourself, so you and %s cannot approve each other's requests where two people are required. Proposals and requests for roles are exempt.\n", name)
 	if t.Invitee.GetOperator() && t.Invitee.GetAuthPath() == "userpass" {
-		c.PrintErrf("To avoid that, the key holders can invite instead, with 'conclave operator setup --recover %s' on a node.\n", name)
+		c.PrintErrf("To avoid that, the key holders can invite instead, with 'conclave operator setup --recover %s' on a node.\n", advice.Quote(name))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func readHistory(c *cobra.Command, name string, in *conclavev1.PolicyHistoryRequest) (*conclavev1.PolicyHistory, error) {
@@ -84,7 +85,7 @@ func policyRollback() *cobra.Command {
 		Example: "  conclave policy rollback billing --version 3",
 		RunE: func(c *cobra.Command, args []string) error {
 			if version == 0 {
-				return cli.Usagef("specify --version; `conclave policy history %s` lists the versions", args[0])
+				return cli.Usagef("specify --version; `conclave policy history %s` lists the versions", advice.Quote(args[0]))
 			}
 			return rollBack(c, args[0], version)
 		},

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/client/drill"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -48,7 +49,7 @@ nothing.`,
 				return cli.Usagef("--approvers-within must be at most %s", span.String(drill.MaxApprovalTime))
 			}
 			options.AskApprovers = func(id string) {
-				r.PrintErrln("Waiting for the approvers to run: conclave approval approve --kind breakglass " + id)
+				r.PrintErrln("Waiting for the approvers to run: conclave approval approve --kind breakglass " + advice.Quote(id))
 			}
 			config, err := cli.Config(r.Command)
 			if err = cmp.Or(err, os.MkdirAll(folder, 0o700)); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/confirmation"
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -176,11 +177,11 @@ func orderText(o *conclavev1.Order) cli.Sections {
 func nextSteps(o *conclavev1.Order) (all cli.Facts) {
 	add := func(holds bool, what, command string) {
 		if holds {
-			all = append(all, [2]string{what, "conclave breakglass " + command + " " + o.Statement.Id})
+			all = append(all, [2]string{what, "conclave breakglass " + command + " " + advice.Quote(o.Statement.Id)})
 		}
 	}
 	if isPending(o) {
-		all = cli.Facts{{"To approve", "conclave approval approve --kind breakglass " + o.Statement.Id}}
+		all = cli.Facts{{"To approve", "conclave approval approve --kind breakglass " + advice.Quote(o.Statement.Id)}}
 	}
 	add(o.Statement.Role != "" && (isPending(o) || o.InForce), "To claim the token", "claim")
 	add(o.State == order.Running, "To follow progress", "status --wait")

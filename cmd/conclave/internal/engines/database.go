@@ -14,6 +14,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/dsn"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"google.golang.org/protobuf/proto"
@@ -187,7 +188,7 @@ func databaseCall(c *cobra.Command, verb, path string, input any) (*conclavev1.C
 	r, err := cluster.Generic().Call(c.Context(), &conclavev1.CallRequest{Verb: verb, Path: mount + "/" + path, Input: text})
 	if errors.Is(err, client.ErrNotFound) {
 		if _, missing := cluster.Call(c.Context(), "read", "sys/internal/ui/mounts/"+mount, nil); errors.Is(missing, client.ErrDenied) {
-			return nil, fmt.Errorf("no secrets engine is mounted at %s/, or you have no access to it; run `conclave mount enable %[1]s --type database`", mount)
+			return nil, fmt.Errorf("no secrets engine is mounted at %s/, or you have no access to it; run `conclave mount enable %[1]s --type database`", advice.Quote(mount))
 		}
 	}
 	return r, err
@@ -237,7 +238,7 @@ func databaseRotate() *cobra.Command {
 			if _, err := databaseCall(c, "write", "rotate-role/"+args[0], nil); err != nil {
 				return err
 			}
-			return cli.Show(c, map[string]string{"role": args[0]}, cli.Linef("Rotated the password of static role %s. Run `conclave database creds --static %[1]s` to read it.", cli.Printable(args[0])))
+			return cli.Show(c, map[string]string{"role": args[0]}, cli.Linef("Rotated the password of static role %s. Run `conclave database creds --static %[1]s` to read it.", advice.Quote(cli.Printable(args[0]))))
 		},
 	}
 }

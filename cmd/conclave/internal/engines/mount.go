@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/mounttypes"
 )
 
@@ -97,13 +98,13 @@ func engineName(mountType string) string {
 func firstWrite(m *conclavev1.Mount) string {
 	switch m.Type {
 	case "kv-v1":
-		return fmt.Sprintf(" Try `conclave write %s/first key`.", cli.Printable(m.Path))
+		return fmt.Sprintf(" Try `conclave write %s/first key`.", advice.Quote(cli.Printable(m.Path)))
 	case "kv":
 		field := "key"
 		if slices.Contains(m.RequiredMetadata, "class") {
 			field = "password"
 		}
-		return fmt.Sprintf(" Try `conclave kv put %s/first %s%s`.", cli.Printable(m.Path), field, required(m.RequiredMetadata))
+		return fmt.Sprintf(" Try `conclave kv put %s/first %s%s`.", advice.Quote(cli.Printable(m.Path)), field, required(m.RequiredMetadata))
 	}
 	return ""
 }

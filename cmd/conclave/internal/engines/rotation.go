@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // RotationCommand returns "conclave rotation".
@@ -276,13 +277,13 @@ func awaitRotation(c *cobra.Command, path string, compromised bool) (*rotationSt
 		case s.Failure != "" && s.Step == "grace":
 			return nil, fmt.Errorf("the new value is current, but the previous one is not revoked: %s", s.Failure)
 		case s.Failure != "" && s.Step != "" && s.Step != "undo":
-			return nil, fmt.Errorf("the step %s failed and will be retried: %s; check with `conclave rotation why %s`", s.Step, s.Failure, cli.Printable(path))
+			return nil, fmt.Errorf("the step %s failed and will be retried: %s; check with `conclave rotation why %s`", s.Step, s.Failure, advice.Quote(cli.Printable(path)))
 		case s.Failure != "":
 			return nil, fmt.Errorf("the rotation failed: %s; the current value is unchanged", s.Failure)
 		case s.Step == "" || s.Step == "grace" && !compromised:
 			return s, nil
 		case time.Now().After(end):
-			return nil, fmt.Errorf("the rotation is still in progress (step %s); check with `conclave rotation why %s`", s.Step, cli.Printable(path))
+			return nil, fmt.Errorf("the rotation is still in progress (step %s); check with `conclave rotation why %s`", s.Step, advice.Quote(cli.Printable(path)))
 		}
 	}
 }
@@ -304,7 +305,7 @@ them, run "conclave rotation why PATH".`,
 				return err
 			}
 			return cli.Show(c, map[string]bool{"grace_ended": true},
-				cli.Linef("Ended the grace period. To check that the previous value is retired, run 'conclave rotation why %s'.", cli.Printable(path)))
+				cli.Linef("Ended the grace period. To check that the previous value is retired, run 'conclave rotation why %s'.", advice.Quote(cli.Printable(path))))
 		},
 	})
 }
@@ -394,7 +395,7 @@ expires. The secret stays in the rotation report.`,
 			if err := cli.Call(c, "write", "sys/rotation/exceptions/"+cli.TrimSlash(args[0]), map[string]any{"reason": reason, "expires": time.Time(until)}, &out); err != nil {
 				return err
 			}
-			return cli.Show(c, out, cli.Linef("Requested an exception. Another person must approve it: conclave approval approve --kind rotation %s", cli.Printable(args[0])))
+			return cli.Show(c, out, cli.Linef("Requested an exception. Another person must approve it: conclave approval approve --kind rotation %s", advice.Quote(cli.Printable(args[0]))))
 		},
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the secret cannot be rotated")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/events"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -167,7 +168,7 @@ func showWebhookKey(c *cobra.Command, name, action string, input []byte, format 
 		return err
 	}
 	if format == "slack" {
-		return cli.Show(c, made, cli.Linef("Saved the webhook %s. Run `conclave webhook test %[1]s` to send a message.", made.Name))
+		return cli.Show(c, made, cli.Linef("Saved the webhook %s. Run `conclave webhook test %[1]s` to send a message.", advice.Quote(made.Name)))
 	}
 	if made.Key == "" {
 		return cli.Show(c, made, cli.Linef("Updated the webhook %s. Its signing key is unchanged.", made.Name))

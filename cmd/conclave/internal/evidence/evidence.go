@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -69,7 +70,7 @@ exits with code 0 whatever the results are.`,
 				return err
 			}
 			if file, err = download(c, evidence, p, file); err != nil {
-				return fmt.Errorf("the pack was created, but not saved; run '%s': %w", cli.CommandLine(c, "evidence download "+p.Id), err)
+				return fmt.Errorf("the pack was created, but not saved; run '%s': %w", cli.CommandLine(c, "evidence download "+advice.Quote(p.Id)), err)
 			}
 			return cli.ShowMessage(c, p, cli.Sections{resultsTable(summariesOf(p)), cli.Linef("Wrote the pack %s to %s.", p.Id, file)})
 		}),

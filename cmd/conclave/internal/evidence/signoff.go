@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit/evidencepack"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/private"
 )
 
@@ -37,7 +38,7 @@ sign-off cannot be withdrawn.`,
 			}
 			file := args[0] + signOffSuffix
 			if err := private.WriteFile(file, []byte(p.SignOff.Statement)); err != nil {
-				return fmt.Errorf("the pack is signed off, but the statement was not saved; run '%s': %w", cli.CommandLine(c, "evidence download "+p.Id), err)
+				return fmt.Errorf("the pack is signed off, but the statement was not saved; run '%s': %w", cli.CommandLine(c, "evidence download "+advice.Quote(p.Id)), err)
 			}
 			return cli.ShowMessage(c, p, cli.Linef("Signed off the pack %s as %s, and wrote %s.", p.Id, cli.Printable(p.SignOff.By), file))
 		}),

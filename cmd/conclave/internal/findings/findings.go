@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Command returns "conclave findings".
@@ -111,7 +112,7 @@ expires. It does not cover a finding that becomes live later.`,
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, a, cli.Linef("Requested the acceptance. Another person must approve it: %s", cli.CommandLine(c, "approval approve --kind finding "+args[0])))
+			return cli.ShowMessage(c, a, cli.Linef("Requested the acceptance. Another person must approve it: %s", cli.CommandLine(c, "approval approve --kind finding "+advice.Quote(args[0]))))
 		}),
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why the finding is not fixed")

@@ -6,6 +6,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func sourceCommand() *cobra.Command {
@@ -29,7 +30,7 @@ A reporter needs only the update capability on sys/findings/report/NAME.`,
 			if source.OwnerId == "" {
 				cli.Warn(c, "no group or entity is named "+cli.Printable(source.Owner)+", so only callers with sudo on sys/findings see where the findings are")
 			}
-			return cli.ShowMessage(c, source, cli.Linef("Registered the source %s. Report to it with: %s", source.Name, cli.CommandLine(c, "scan --report "+source.Name)))
+			return cli.ShowMessage(c, source, cli.Linef("Registered the source %s. Report to it with: %s", source.Name, cli.CommandLine(c, "scan --report "+advice.Quote(source.Name))))
 		}),
 	}
 	c.Flags().StringVar(&settings.Owner, "owner", "", "`name` of the group or entity that sees where the findings are")

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func crossings() *cobra.Command {
@@ -59,7 +60,7 @@ func requestException() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, e, cli.Linef("Requested an exception for %s. An approver must run: conclave approval approve --kind access %s", cli.Printable(e.Identity), e.Id))
+			return cli.ShowMessage(c, e, cli.Linef("Requested an exception for %s. An approver must run: conclave approval approve --kind access %s", cli.Printable(e.Identity), advice.Quote(e.Id)))
 		}),
 	}
 	c.Flags().StringSliceVar(&request.Environments, "env", nil, "`environments` that the identity may reach")

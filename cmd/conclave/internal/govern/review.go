@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func reviewCommand() *cobra.Command {
@@ -164,7 +165,7 @@ func selectGrants(r *conclavev1.AccessReview, names []string, undecided bool) (i
 	}
 	for _, name := range names {
 		if !known[name] {
-			return nil, fmt.Errorf("the review has no grant or identity %q; write a person as METHOD:NAME, or run 'conclave access review show %s'", name, r.Id)
+			return nil, fmt.Errorf("the review has no grant or identity %q; write a person as METHOD:NAME, or run 'conclave access review show %s'", name, advice.Quote(r.Id))
 		}
 	}
 	return ids, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Command returns "conclave kv".
@@ -200,7 +201,7 @@ func noField(s *client.Secret, name, key string) error {
 	if _, ok := s.References()[key]; ok {
 		return fmt.Errorf("%s in %s is a reference, not a field; see `conclave env get --help` or `conclave env unset --help`", key, name)
 	}
-	return fmt.Errorf("%s has no field %q; run `conclave kv get %s` to see its fields", name, key, name)
+	return fmt.Errorf("%s has no field %q; run `conclave kv get %s` to see its fields", name, key, advice.Quote(name))
 }
 
 func kvGet() *cobra.Command {

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func kvCopy() *cobra.Command {
@@ -128,9 +129,9 @@ func (m *mover) onServer(from, to string, unversioned bool) (client.Version, err
 			err = fmt.Errorf("%w. To merge all fields into a current value, run `conclave kv get FROM --raw | conclave kv patch TO -`", err)
 		}
 	case errors.Is(err, client.ErrLabelsMissing) && unversioned:
-		err = fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, cli.Printable(to))
+		err = fmt.Errorf("%w; the source has no labels, so set them on the destination with `conclave kv metadata put %s`, and retry", err, advice.Quote(cli.Printable(to)))
 	case errors.Is(err, client.ErrLabelsMissing):
-		err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, cli.Printable(from))
+		err = fmt.Errorf("%w; set them on the source with `conclave kv metadata put %s`, and retry", err, advice.Quote(cli.Printable(from)))
 	}
 	if err != nil {
 		return moved.Version, fmt.Errorf("failed to %s %s: %w", m.verb, cli.Printable(from), err)
@@ -203,7 +204,7 @@ func (m *mover) directory(from, to string) error {
 		}
 	}
 	if m.guarded {
-		cli.Warn(m.c, "a requirement for the whole directory is not copied; to cover new secrets, run `conclave approval require "+cli.Printable(to)+" --approver NAMES`")
+		cli.Warn(m.c, "a requirement for the whole directory is not copied; to cover new secrets, run `conclave approval require "+advice.Quote(cli.Printable(to))+" --approver NAMES`")
 	}
 	text := fmt.Sprintf("Wrote %d of %d secrets to %s.", len(result.Written), len(names), cli.Printable(to))
 	if result.Skipped > 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // chosen are versions of a secret; none means the newest.
@@ -38,7 +39,7 @@ func versionList(versions []uint32) string {
 
 // undeleteHint names the command that restores versions.
 func undeleteHint(name string, versions []uint32) string {
-	command := "conclave kv undelete " + cli.Printable(name)
+	command := "conclave kv undelete " + advice.Quote(cli.Printable(name))
 	if len(versions) > 0 {
 		command += " --versions " + versionList(versions)
 	}

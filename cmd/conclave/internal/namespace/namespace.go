@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshot"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // Command returns "conclave namespace".
@@ -82,7 +83,7 @@ func namespaceCreate() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			name := cli.TrimSlash(args[0])
 			return callNamespace(c, "write", namespacePath("namespaces", name), map[string]string{"description": description}, func(*namespaceView) cli.Sections {
-				return cli.Sections{cli.Linef("Created the namespace %s. Next, run `conclave mount enable secret --namespace %[1]s`.", cli.Printable(inside(c, name)))}
+				return cli.Sections{cli.Linef("Created the namespace %s. Next, run `conclave mount enable secret --namespace %[1]s`.", advice.Quote(cli.Printable(inside(c, name))))}
 			})
 		},
 	}

@@ -116,7 +116,7 @@ func dev(c *cobra.Command, dir, profile string, example bool) (err error) {
 		return fmt.Errorf("cannot read the cluster's profile: %w\nSee the log at %s", err, log.Name())
 	case profile != "" && adopted != profile:
 		return fmt.Errorf("the cluster in %s does not have the %s profile; use a new directory, "+
-			"or start it without --profile and run `conclave operator profile adopt %[2]s`", dir, profile)
+			"or start it without --profile and run `conclave operator profile adopt %[2]s`", dir, advice.Quote(profile))
 	}
 	if example {
 		cli.Spinner.Start("creating the example company and running a drill")

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // giving is a holder's part in a ceremony.
@@ -62,7 +63,7 @@ func (g *giving) run(c *cobra.Command) (v *ceremonyView, err error) {
 	case nonce == "" && g.verifies:
 		return v, g.reportShares(c)
 	case nonce == "":
-		return v, fmt.Errorf("no key share is needed now; see `%s`", cli.CommandLine(c, "operator share status "+cmp.Or(c.Flags().Arg(0), c.Parent().Name())))
+		return v, fmt.Errorf("no key share is needed now; see `%s`", cli.CommandLine(c, "operator share status "+advice.Quote(cmp.Or(c.Flags().Arg(0), c.Parent().Name()))))
 	}
 	input := keyshare.NewInput(c, g.of)
 	input.TooFew = "%d of %d " + g.of + " have provided their shares; more are required"

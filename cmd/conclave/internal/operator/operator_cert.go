@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/crypto/ca"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/private"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
@@ -143,14 +144,14 @@ func (i *issue) run(c *cobra.Command, name string) error {
 	}
 	v.Serial, v.Expires = r.GetSerial(), r.GetExpires().AsTime()
 	if err := files.Replace(text.Expose(), ca.EncodeCertificates(r.GetCertificate()), ca.EncodeCertificates(r.GetCa())); err != nil {
-		return fmt.Errorf("the certificate was issued but could not be saved; run `conclave operator cert revoke %s` (%w)", v.Serial, err)
+		return fmt.Errorf("the certificate was issued but could not be saved; run `conclave operator cert revoke %s` (%w)", advice.Quote(v.Serial), err)
 	}
 	addresses := strings.Join(everyNode(c, cluster, config.Addresses), ",")
 	return cli.Show(c, v, cli.Sections{
 		cli.Linef("Issued the certificate %s, valid until %s. To use it, set:", v.Serial, cli.FormatTime(v.Expires)),
 		cli.Linef("export CONCLAVE_ADDR=%s\nexport CONCLAVE_CACERT=%s\nexport CONCLAVE_CLIENT_CERT=%s\nexport CONCLAVE_CLIENT_KEY=%s",
 			addresses, absolute(v.CA), absolute(v.Certificate), absolute(v.Key)),
-		cli.Linef("Or run `conclave login --addr %s --ca %s --cert %s --key %s`.", addresses, v.CA, v.Certificate, v.Key),
+		cli.Linef("Or run `conclave login --addr %s --ca %s --cert %s --key %s`.", advice.Quote(addresses), advice.Quote(v.CA), advice.Quote(v.Certificate), advice.Quote(v.Key)),
 	})
 }
 
@@ -324,7 +325,7 @@ func warnOfRemainingAccess(c *cobra.Command, v certificateView) {
 	unused, _ := cli.CallRoute(c, "read", "sys/enrollment/tokens", new(conclavev1.ListEnrollmentTokensRequest), new(conclavev1.ListEnrollmentTokensResponse))
 	for _, t := range unused.GetTokens() {
 		if t.CreatedBy == v.Name {
-			cli.Warn(c, cli.Printable(fmt.Sprintf("the invitation or enrollment token that %s created for %s stays valid; to revoke it, run `%s`", v.Name, t.Name, cli.CommandLine(c, "enroll token revoke "+t.Id))))
+			cli.Warn(c, cli.Printable(fmt.Sprintf("the invitation or enrollment token that %s created for %s stays valid; to revoke it, run `%s`", v.Name, t.Name, cli.CommandLine(c, "enroll token revoke "+advice.Quote(t.Id)))))
 		}
 	}
 }

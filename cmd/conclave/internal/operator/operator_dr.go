@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -187,7 +188,7 @@ it like a root token. It is valid once the key holders have approved it with
 				return err
 			}
 			if v.Consent != "" { // a server of 0.7.0 may not ask for it
-				c.PrintErrf("The token is valid once the key holders have consented. Each runs:\n  %s\n", cli.CommandLine(c, "operator share submit consent --id "+v.Consent))
+				c.PrintErrf("The token is valid once the key holders have consented. Each runs:\n  %s\n", cli.CommandLine(c, "operator share submit consent --id "+advice.Quote(v.Consent)))
 			}
 			nameOlderTokens(c)
 			return cli.Show(c, v, cli.Line(v.Token))

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshot"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
@@ -63,7 +64,7 @@ The former primary is fenced when the clusters reconnect.
 			}
 			warnOfOlderPrimary(c, cluster)
 			c.PrintErrln("Saved contexts, and service tokens that were created after the pairing, follow the failover. Other clients need the new address and CA.")
-			return cli.Show(c, v, cli.Sections{v.promotionFacts(c), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit promote --id "+v.ID))})
+			return cli.Show(c, v, cli.Sections{v.promotionFacts(c), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit promote --id "+advice.Quote(v.ID)))})
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "promote without the primary; unreplicated writes are lost")

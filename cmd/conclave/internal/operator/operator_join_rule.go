@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 const (
@@ -86,7 +87,7 @@ the Kubernetes namespace can therefore read all secrets.`,
 				return err
 			}
 			return cli.Show(c, v, cli.Sections{
-				v.joinRuleFacts(), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit join-rule --id "+v.ID)),
+				v.joinRuleFacts(), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit join-rule --id "+advice.Quote(v.ID))),
 			})
 		},
 	}

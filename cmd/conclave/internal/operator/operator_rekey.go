@@ -66,7 +66,7 @@ func (v ceremonyView) rekeyFacts() fmt.Stringer {
 	f := cli.Facts{{"ID", v.ID}, {"Started by", v.Starter}, {"Request", "replace all key shares"}, {"New shares", fmt.Sprintf("%d, threshold %d", v.Shares, v.Threshold)}}
 	f = append(f, v.recipientFacts()...)
 	if v.Confirm != "" {
-		return append(f, [2]string{"State", "the new shares await verification, which has its own ID: conclave operator rekey verify --id " + v.Confirm})
+		return append(f, [2]string{"State", "the new shares await verification, which has its own ID: conclave operator rekey verify --id " + advice.Quote(v.Confirm)})
 	}
 	return append(f, [2]string{"State", fmt.Sprintf("%d of %d key shares provided; no new shares await verification", v.Progress, v.Required)})
 }
@@ -84,7 +84,7 @@ func (v ceremonyView) recipientFacts() (f cli.Facts) {
 
 // unconfirmedFacts describes the verification that is left after a rekey without one.
 func (v ceremonyView) unconfirmedFacts() fmt.Stringer {
-	return cli.Linef("The last rekey is not verified: %d of %d new shares provided. The new key holders must run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, v.ID)
+	return cli.Linef("The last rekey is not verified: %d of %d new shares provided. The new key holders must run:\n  conclave operator rekey verify --id %s", v.Progress, v.Required, advice.Quote(v.ID))
 }
 
 func rekeyStatus(c *cobra.Command) error {

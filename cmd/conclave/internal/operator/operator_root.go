@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -69,7 +70,7 @@ prompts for a key share instead of a login.`,
 			if err != nil {
 				return err
 			}
-			return cli.Show(c, v, cli.Sections{v.rootFacts(), cli.Linef("Next, %d key holders must run:\n  conclave operator share submit generate-root --id %s", v.Required, v.ID)})
+			return cli.Show(c, v, cli.Sections{v.rootFacts(), cli.Linef("Next, %d key holders must run:\n  conclave operator share submit generate-root --id %s", v.Required, advice.Quote(v.ID))})
 		},
 	}
 	c.Flags().StringVar(&recipient, "recipient", "", "age recipient or SSH public `key` of the operator")

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 const sealConsentPath = "sys/seals/consent/attempt"
@@ -180,7 +181,7 @@ share submit seals". The key shares stay valid.`,
 			if len(v.Untested) > 0 {
 				cli.Warn(c, "the seal was not tested on these nodes, which are sealed or do not respond: "+strings.Join(v.Untested, ", "))
 			}
-			return cli.Show(c, v, cli.Sections{v.sealFacts(), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit seals --id "+v.ID))})
+			return cli.Show(c, v, cli.Sections{v.sealFacts(), cli.Linef("Next, %d key holders must run:\n  %s", v.Required, cli.CommandLine(c, "operator share submit seals --id "+advice.Quote(v.ID)))})
 		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -25,6 +26,6 @@ func findInjectedServices(ctx context.Context, s *stepSearch) {
 		s.add(fmt.Sprintf("the pods with the variables of %s: %s", secret.path, placesOf(pods)),
 			"a new pod will read its variables only once; move each service to the sync controller, as the changelog shows, "+
 				"or run 'kubectl rollout restart' after each change. An injected Job needs no change. "+
-				"Release 0.7.0 does not show whether the injector or the pod's own command starts conclave run", "conclave read "+secret.readersRoute)
+				"Release 0.7.0 does not show whether the injector or the pod's own command starts conclave run", "conclave read "+advice.Quote(secret.readersRoute))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -107,7 +108,7 @@ func findProgramsToCheck(ctx context.Context, s *stepSearch) {
 		s.add(fmt.Sprintf("conclave run with %s, on %s", secret.path, placesOf(processes)),
 			"without --group, --check, --signal or --on-change restart, the new client will not restart its command; "+
 				"add --group NAME for a server or worker, and --on-change ignore for a job. "+
-				"Release 0.7.0 does not show these flags, so this step is listed even if they are set", "conclave read "+secret.readersRoute)
+				"Release 0.7.0 does not show these flags, so this step is listed even if they are set", "conclave read "+advice.Quote(secret.readersRoute))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 // findChangedRotationPolicies is one of stepChecks. It finds the policies that rotate less after
@@ -36,7 +37,7 @@ func (s *stepSearch) checkRotationPolicy(p *conclavev1.RotationPolicy) {
 	case p.Rotator == "webhook" && !p.Strict:
 		s.add("the webhook "+p.Webhook+" of the rotation policy "+p.Name,
 			`its rotations will fail unless each response has the request's "id", and that to the step create has "pending"; `+
-				"check its service, and have 0.7.0 require that too", "conclave rotation policy create "+p.Name+" strict=true")
+				"check its service, and have 0.7.0 require that too", "conclave rotation policy create "+advice.Quote(p.Name)+" strict=true")
 	case p.Rotator == "generate" && selectsMany:
 		s.add("the rotation policy "+p.Name, "it will skip the values that Conclave did not generate, also in break-glass orders; "+
 			"after the upgrade, list them, and write a policy for the exact path of each that can be random", "conclave rotation report --only no-rotator")

@@ -16,6 +16,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/pemtext"
 )
 
@@ -210,7 +211,7 @@ func (r *rotation) describe() cli.Sections {
 }
 
 func (r *rotation) nextStep() []string {
-	command := cli.CommandLine(r.Command, "pki rotate "+r.issuer)
+	command := cli.CommandLine(r.Command, "pki rotate "+advice.Quote(r.issuer))
 	if f := r.Flag("namespace"); f != nil && f.Changed {
 		command += " --namespace=" + f.Value.String()
 	}

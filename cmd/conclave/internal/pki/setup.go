@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
@@ -116,7 +117,7 @@ func (s *setup) run() (err error) {
 	rootPEM, err := s.build(root)
 	if err != nil {
 		if _, left := s.cluster.Call(context.WithoutCancel(s.Context()), "delete", at, nil); left != nil {
-			return fmt.Errorf("%w; remove the unfinished mount with 'conclave mount disable %s'", err, s.path)
+			return fmt.Errorf("%w; remove the unfinished mount with 'conclave mount disable %s'", err, advice.Quote(s.path))
 		}
 		return err
 	}
@@ -237,6 +238,6 @@ func (s *setup) report(rootPEM string) error {
 	if s.role != defaultRole {
 		role = " --role " + s.role
 	}
-	all = append(all, cli.Linef("Next steps:\n  conclave pki ca%s > root.crt\n  conclave pki issue www.%s%[1]s%[3]s", flags, s.domain, role))
+	all = append(all, cli.Linef("Next steps:\n  conclave pki ca%s > root.crt\n  conclave pki issue www.%s%[1]s%[3]s", flags, advice.Quote(s.domain), role))
 	return cli.Show(s.Command, fields{"mount": s.path, "domain": s.domain, "role": s.role, "root_certificate": rootPEM, "root_key_file": s.export.file}, all)
 }

@@ -16,6 +16,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/backoff"
 	"github.com/conclave-secrets/conclave/internal/sleep"
 )
@@ -100,9 +101,9 @@ func (c invocation) showStatus(name string, wait bool) error {
 	}
 	switch {
 	case s.State == "paused":
-		text = append(text, cli.Linef("Run `conclave sync resume %s` to continue.", s.Name))
+		text = append(text, cli.Linef("Run `conclave sync resume %s` to continue.", advice.Quote(s.Name)))
 	case s.State == "degraded" && s.Copies["drifted"] > 0:
-		text = append(text, cli.Linef("Run `conclave sync check %s --repair` to overwrite the drifted copies.", s.Name))
+		text = append(text, cli.Linef("Run `conclave sync check %s --repair` to overwrite the drifted copies.", advice.Quote(s.Name)))
 	}
 	if len(s.NotCovered) > 0 {
 		text = append(text, cli.Line(strings.Join(s.NotCovered, "\n")))
@@ -124,7 +125,7 @@ func (c invocation) troubles(name string) fmt.Stringer {
 		t.Add(x.Path, x.Name, x.State, x.Detail)
 	}
 	if len(all) > maxShown {
-		return cli.Sections{t, cli.Linef("Run `conclave sync copies --sync %s` for %d more.", name, len(all)-maxShown)}
+		return cli.Sections{t, cli.Linef("Run `conclave sync copies --sync %s` for %d more.", advice.Quote(name), len(all)-maxShown)}
 	}
 	return t
 }

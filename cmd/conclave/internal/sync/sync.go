@@ -13,6 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 const (
@@ -126,7 +127,7 @@ func (c invocation) remove(name string, in *conclavev1.SyncRemoveRequest) error 
 		return err
 	}
 	if _, err := c.await(name); !errors.Is(err, client.ErrNotFound) {
-		return cmp.Or(err, fmt.Errorf("the sync is not removed yet; see 'conclave sync show %s', or remove it without --delete-copies", name))
+		return cmp.Or(err, fmt.Errorf("the sync is not removed yet; see 'conclave sync show %s', or remove it without --delete-copies", advice.Quote(name)))
 	}
 	after, err := c.copies(&conclavev1.SecretCopiesRequest{Path: status.Sync.Path})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 )
 
 func requestCommand() *cobra.Command {
@@ -27,7 +28,7 @@ with "conclave approval approve". The request expires after a day.`,
 			if err != nil {
 				return err
 			}
-			return cli.ShowMessage(c, r, cli.Linef("Asked the admins of %s (%s): %s", args[0], in.Environment, cmp.Or(r.GetUrl(), "conclave approval approve "+r.Id)))
+			return cli.ShowMessage(c, r, cli.Linef("Asked the admins of %s (%s): %s", args[0], in.Environment, cmp.Or(r.GetUrl(), "conclave approval approve "+advice.Quote(r.Id))))
 		}),
 	}
 	c.Flags().StringVar(&in.Role, "role", "viewer", "`role`: viewer or developer")

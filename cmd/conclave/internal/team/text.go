@@ -11,6 +11,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/accessreport"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -103,7 +104,7 @@ func creationText(r *conclavev1.WriteTeamResponse, dryRun bool) cli.Line {
 		l.add("The team %s already exists.", t.Name)
 	}
 	if l.roles(r.Members); len(r.Members) == 0 && len(r.AddedEnvironments) > 0 {
-		l.add("Add an admin with `conclave team add %s NAME --role admin --env %s`.", r.Team.Name, strings.Join(r.AddedEnvironments, ","))
+		l.add("Add an admin with `conclave team add %s NAME --role admin --env %s`.", advice.Quote(r.Team.Name), advice.Quote(strings.Join(r.AddedEnvironments, ",")))
 	}
 	if r.Team.ShortLived {
 		l.add("Developers and admins can get short-lived credentials from the roles named %s.ENV.*.", r.Team.Name)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/span"
 )
 
@@ -58,7 +59,7 @@ HMAC only: hmac`,
 		existed := cli.InterceptWarning(t.Command, "already existed")
 		out, err := t.call("write", "", input, &k)
 		if *existed {
-			return fmt.Errorf("the key %s already exists; see 'conclave transit show %[1]s'", t.shown())
+			return fmt.Errorf("the key %s already exists; see 'conclave transit show %[1]s'", advice.Quote(t.shown()))
 		}
 		if err != nil {
 			return err
