@@ -77,6 +77,7 @@ func teamRows() group {
 			api: write(route+"/dev", `{"set": [{"name": "BUILD", "value": "b$i"}]}`), want: "BUILD",
 		},
 		{name: "env promote", size: services, growth: flat, as: "lead", before: []step{cli("env set RELEASE=r$i" + dev)}, cli: cli("env promote RELEASE --to staging --yes" + service), want: "RELEASE"},
+		{name: "env rename", size: services, growth: flat, as: "dev", before: []step{cli("env set OLD_$i=renamed" + dev)}, cli: cli("env rename OLD_$i NEW_$i --yes" + dev), want: "NEW_$i"},
 		{name: "env history", size: services, growth: flat, as: "dev", cli: cli("env history" + prod), want: "STRIPE_KEY"},
 		{name: "env rollout", size: services, growth: flat, as: "dev", cli: cli("env rollout" + prod)},
 		{name: "env services", size: services, growth: linear, as: "lead", cli: cli("env services"), console: page("services"), want: "s000009"},
