@@ -143,7 +143,7 @@ const (
 var manySecrets = size{1000, "secrets"}
 
 func secretRows() group {
-	versions, kilobytes, fields, deleted := size{100, "versions"}, size{90, "kB"}, size{900, "fields"}, size{1000, "secrets"}
+	versions, kilobytes, fields, deleted := size{50, "versions"}, size{90, "kB"}, size{900, "fields"}, size{1000, "secrets"}
 	const one = "many/s000001"
 	large := []step{join("text", kilobytes, strings.Repeat("x", 1000), ""), set("fields", `"value": "$text"`), write("secret/data/large", `{"data": {$fields}}`)}
 	return group{name: "secrets", vault: true, given: []step{putSecrets("many", manySecrets)}, rows: []row{

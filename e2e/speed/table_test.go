@@ -72,8 +72,9 @@ type plan struct {
 }
 
 const (
-	// No third or later round of a row starts after rowTime, and no second one after slowTime.
-	rowTime, slowTime = time.Second, 3 * time.Second
+	// No round of a row starts after rowTime. The first fewRounds, which a median needs, have until
+	// slowTime.
+	rowTime, slowTime, fewRounds = time.Second, 3 * time.Second, 4
 	// A turn repeats a call until it has reached one of these.
 	turnTime, callsPerTurn = 15 * time.Millisecond, 20
 )
@@ -185,7 +186,7 @@ func (p plan) runRow(t *testing.T, r row, all []*site) (results []result) {
 func (p plan) inTurns(all []*series) error {
 	began, limit := time.Now(), slowTime
 	for round := 0; round < p.rounds && time.Since(began) < limit; round++ {
-		if round > 0 {
+		if round+1 == fewRounds {
 			limit = rowTime
 		}
 		for _, s := range all {
