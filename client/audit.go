@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,9 +78,35 @@ func (c *Client) WhatIf(ctx context.Context, name, proposed string, since time.T
 // UnusedPermissions returns what no audited request since a time has used of a policy. The zero
 // time means 30 days ago.
 func (c *Client) UnusedPermissions(ctx context.Context, name string, since time.Time) (*conclavev1.UnusedPermissionsResponse, error) {
-	in := &conclavev1.UnusedPermissionsRequest{Since: timestampOrNil(since)}
+	return c.unusedPermissions(ctx, name, nil, since)
+}
+
+// maxUnusedOthers is how many other policies a request can name.
+const maxUnusedOthers = 10_000
+
+// UnusedPermissionsOfAll is UnusedPermissions for many policies, by name. It reads the logs once
+// for all of them, and again for those that change meanwhile.
+func (c *Client) UnusedPermissionsOfAll(ctx context.Context, names []string, since time.Time) (map[string]*conclavev1.UnusedPermissionsResponse, error) {
+	all := map[string]*conclavev1.UnusedPermissionsResponse{}
+	for rest := slices.Clone(names); len(rest) > 0; {
+		out, err := c.unusedPermissions(ctx, rest[0], rest[1:min(len(rest), 1+maxUnusedOthers)], since)
+		if err != nil {
+			return nil, err
+		}
+		for _, other := range out.Others {
+			all[other.Name] = &conclavev1.UnusedPermissionsResponse{Rules: other.Rules, Coverage: other.Coverage}
+		}
+		all[rest[0]], out.Others = out, nil
+		rest = slices.DeleteFunc(rest, func(name string) bool { return all[name] != nil })
+	}
+	return all, nil
+}
+
+func (c *Client) unusedPermissions(ctx context.Context, name string, others []string, since time.Time) (*conclavev1.UnusedPermissionsResponse, error) {
+	in := &conclavev1.UnusedPermissionsRequest{Since: timestampOrNil(since), Others: others}
 	for {
 		out, err := exchange(ctx, c, "read", "sys/policies/unused/"+name, in, new(conclavev1.UnusedPermissionsResponse))
+		in.Others = nil
 		if in.Continuation = out.GetContinuation(); in.Continuation == "" {
 			return out, err
 		}

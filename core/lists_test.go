@@ -66,7 +66,7 @@ var whole = map[string]string{
 	"sys/audit-sinks/+":               "one sink",
 	"sys/audit-checkpoint":            "one checkpoint",
 	"sys/audit-search/*":              "it has pages by time: until, limit and next_until",
-	"sys/policies/unused/*":           "the rules of one policy",
+	"sys/policies/unused/*":           "the rules of the policies that the request names",
 	"sys/breakglass/orders/+":         "one order",
 	"sys/breakglass/plan":             "a summary with a limit; the targets of an order have pages",
 	"sys/evidence/days":               "one small entry for each day since a time",

@@ -35,14 +35,22 @@ func (e *evaluator) holderOf(root *state.View, r *audit.Record, names []string) 
 	if !open {
 		return nil, errChanged
 	}
-	others, err := e.Policies.Parsed(home, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == e.query.Name }))
+	others, err := e.Policies.Parsed(home, slices.DeleteFunc(slices.Clone(names), e.examines))
+	for _, name := range names {
+		if name != e.query.Name {
+			others = with(others, e.examined[name].stored)
+		}
+	}
 	if err == nil && certified {
 		others, err = withGrants(home, r.Identity.ID, others)
 	}
 	if err != nil {
 		return nil, err
 	}
-	today, proposed := with(others, e.stored), with(others, e.proposed)
+	today, proposed := others, with(others, e.proposed)
+	if slices.Contains(names, e.query.Name) {
+		today = with(others, e.stored)
+	}
 	templated := slices.ContainsFunc(slices.Concat(today, proposed), (*policy.Policy).Templated)
 	var subject *policy.Subject
 	if templated && r.Entity != "" {
@@ -53,7 +61,10 @@ func (e *evaluator) holderOf(root *state.View, r *audit.Record, names []string) 
 	if len(e.holders) >= maxHolders {
 		clear(e.holders)
 	}
-	h := &holder{policy.New(today, subject), policy.New(proposed, subject)}
+	h := &holder{today: policy.New(today, subject)}
+	if e.query.Proposed != nil {
+		h.proposed = policy.New(proposed, subject)
+	}
 	if templated || certified {
 		e.holders[own] = h
 	} else {

@@ -82,8 +82,16 @@ type evaluator struct {
 	namespace string
 	// stored and proposed are nil where the policy does not exist.
 	stored, proposed *policy.Policy
-	holders          map[string]*holder
-	tally            *tally
+	// examined has the policy of the query and the others, by name.
+	examined map[string]examined
+	holders  map[string]*holder
+	tally    *tally
+}
+
+// examined is a stored policy, and what the requests of its holders have shown.
+type examined struct {
+	*tally
+	stored *policy.Policy
 }
 
 func (e *evaluator) prepare(root *state.View) (err error) {
@@ -110,12 +118,22 @@ func (e *evaluator) prepare(root *state.View) (err error) {
 	if e.proposed != nil && e.stored != nil && e.stored.Role {
 		e.proposed.MarkRole()
 	}
+	e.examined = map[string]examined{e.query.Name: {e.tally, e.stored}}
+	for name, position := range e.query.Others {
+		if position != home.PositionOf(access.PoliciesPrefix+name) {
+			continue
+		}
+		if stored, _ := e.Policies.Parsed(home, []string{name}); len(stored) > 0 { // a request for it alone has the error
+			e.examined[name] = examined{e.tally.addOther(name, position), stored[0]}
+		}
+	}
 	e.namespace, err = home.Path()
 	return err
 }
 
 func (e *evaluator) wants(line []byte) bool {
-	return bytes.Contains(line, e.quoted) || bytes.Contains(line, []byte(sharing.GiverField)) || !bytes.Contains(line, []byte(`"mount":`))
+	mayBeOfHolder := len(e.examined) > 1 || bytes.Contains(line, e.quoted)
+	return mayBeOfHolder || bytes.Contains(line, []byte(sharing.GiverField)) || !bytes.Contains(line, []byte(`"mount":`))
 }
 
 // wayTo returns the way from the policy's namespace to one in it, as rules spell it.
@@ -136,26 +154,34 @@ func (e *evaluator) take(root *state.View, r *audit.Record) error {
 	if r.CallerNamespace != "" {
 		callerNamespace = strings.TrimPrefix(r.CallerNamespace, "/")
 	}
-	unknown := ""
 	switch {
 	case !inside || r.Identity.Kind == "" || r.Identity.Kind == "node" || r.Decision != "allowed" && r.Decision != "denied":
 	case r.Mount == "" && len(names) == 0:
-		unknown = unknownVersion
+		e.tally.unknown[unknownVersion]++
 	case r.Field(sharing.GiverField) != "":
-		unknown = unknownShare
-	case callerNamespace == e.namespace && slices.Contains(names, e.query.Name) && !slices.Contains(r.Policies, access.Root):
-		var err error
-		if unknown, err = e.evaluate(root, r, names, from); err != nil {
-			return err
+		e.tally.unknown[unknownShare]++
+	case callerNamespace == e.namespace && slices.ContainsFunc(names, e.examines) && !slices.Contains(r.Policies, access.Root):
+		unknown, err := e.evaluate(root, r, names, from)
+		if unknown != "" {
+			e.count(names, func(t *tally) { t.unknown[unknown]++ })
 		}
-	}
-	if unknown != "" {
-		e.tally.unknown[unknown]++
+		return err
 	}
 	return nil
 }
 
-// evaluate counts a request by a holder of the policy, or returns why it cannot.
+func (e *evaluator) examines(name string) bool { return e.examined[name].tally != nil }
+
+// count changes the tallies of a caller's policies.
+func (e *evaluator) count(names []string, change func(*tally)) {
+	for _, name := range names {
+		if e.examines(name) {
+			change(e.examined[name].tally)
+		}
+	}
+}
+
+// evaluate counts a request by a holder of an examined policy, or returns why it cannot.
 func (e *evaluator) evaluate(root *state.View, r *audit.Record, names []string, from string) (unknown string, err error) {
 	at, err := state.Within(root, r.Namespace)
 	if err != nil || at.Closed != nil && !at.Shut() {
@@ -175,7 +201,7 @@ func (e *evaluator) evaluate(root *state.View, r *audit.Record, names []string, 
 	}
 	if e.query.Proposed == nil {
 		e.markUsed(r, today)
-		e.tally.replayed++
+		e.count(names, func(t *tally) { t.replayed++ })
 		return "", nil
 	}
 	then, err := c.decide(h.proposed)
@@ -194,10 +220,18 @@ func (e *evaluator) evaluate(root *state.View, r *audit.Record, names []string, 
 	return "", nil
 }
 
+// markUsed recognizes a rule by its place in the text, because an ACL has copies of the rules that
+// a limited role would hide.
 func (e *evaluator) markUsed(r *audit.Record, d decision) {
 	for _, rule := range d.rules {
-		if i := slices.Index(e.stored.Rules, rule); i >= 0 && r.Decision == "allowed" {
-			e.tally.used[uint32(i)] |= uint32(rule.Capabilities & d.question.Capability)
+		x := e.examined[rule.Policy]
+		if x.stored == nil || r.Decision != "allowed" {
+			continue
+		}
+		for i, written := range x.stored.Rules {
+			if written.Line == rule.Line && written.Path == rule.Path {
+				x.used[uint32(i)] |= uint32(written.Capabilities & rule.Capabilities & d.question.Capability)
+			}
 		}
 	}
 }

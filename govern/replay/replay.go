@@ -72,7 +72,7 @@ func (s *Store) whatIf(ctx context.Context, call *engine.Call, in *conclavev1.Wh
 	if _, err := proposalOf(q); err != nil {
 		return nil, err
 	}
-	p, err := s.round(ctx, call, q, in.Continuation)
+	p, err := s.round(ctx, call, q, nil, in.Continuation)
 	if err != nil {
 		return nil, err
 	}
@@ -89,36 +89,8 @@ func proposalOf(q *peerv1.ReplayQuery) (*policy.Policy, error) {
 	return policy.Parse(q.Name, []byte(q.GetProposed()))
 }
 
-// observable are the capabilities whose use a request record shows.
-const observable = policy.Create | policy.Read | policy.Update | policy.Patch | policy.Delete | policy.List | policy.Scan
-
-func (s *Store) unused(ctx context.Context, call *engine.Call, in *conclavev1.UnusedPermissionsRequest) (*conclavev1.UnusedPermissionsResponse, error) {
-	q := &peerv1.ReplayQuery{Name: strings.ToLower(call.Path), Since: in.Since}
-	p, err := s.round(ctx, call, q, in.Continuation)
-	if err != nil {
-		return nil, err
-	}
-	stored, err := s.Policies.Parsed(state.Whole(call.Tx).View, []string{q.Name})
-	if err != nil {
-		return nil, err
-	}
-	out := &conclavev1.UnusedPermissionsResponse{Coverage: coverageOf(call, p)}
-	for i, r := range stored[0].Rules {
-		unused := r.Capabilities
-		if used := policy.Capability(p.Tally.Used[uint32(i)]); used != 0 {
-			unused &= observable &^ used
-		}
-		// A rule that denies is not a permission, and sudo or stale alone modify other rules.
-		if unused&observable != 0 && r.Capabilities&policy.Deny == 0 {
-			out.Rules = append(out.Rules, &conclavev1.UnusedRule{Line: uint32(r.Line), Path: r.Path, Unused: unused.Words(), Used: (r.Capabilities &^ unused).Words()})
-		}
-	}
-	out.Continuation, err = continuationOf(p)
-	return out, err
-}
-
 // round has each member that is not done read on, and returns the sum of all rounds.
-func (s *Store) round(ctx context.Context, call *engine.Call, q *peerv1.ReplayQuery, continuation string) (*peerv1.ReplayProgress, error) {
+func (s *Store) round(ctx context.Context, call *engine.Call, q *peerv1.ReplayQuery, others []string, continuation string) (*peerv1.ReplayProgress, error) {
 	v := state.Whole(call.Tx).View
 	if !auditsearch.Permitted(ctx, call.Now) {
 		return nil, fault.New(fault.Denied, "this request reads the audit log, so it also requires the read and sudo capabilities on sys/audit-search")
@@ -137,8 +109,15 @@ func (s *Store) round(ctx context.Context, call *engine.Call, q *peerv1.ReplayQu
 	}
 	p.Since = timestamppb.New(since)
 	q.Since, q.Until = p.Since, p.Until
+	sum := tallyOf(p.Tally)
+	if continuation == "" {
+		for _, name := range access.Lower(others) {
+			sum.addOther(name, v.PositionOf(access.PoliciesPrefix+name))
+		}
+	}
+	q.Others = s.keepExaminable(ctx, call, sum, q.Name)
 	return engine.Ask(ctx, call, "replay", func(ctx context.Context) (*peerv1.ReplayProgress, error) {
-		s.gather(ctx, q, p)
+		s.gather(ctx, q, p, sum)
 		return p, nil
 	})
 }
@@ -175,15 +154,14 @@ func continuationOf(p *peerv1.ReplayProgress) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(b), err
 }
 
-func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.ReplayProgress) {
+func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.ReplayProgress, sum *tally) {
 	members := member.All(s.Host.State())
-	results, sum := map[string]*peerv1.ReplayResult{}, newTally()
+	results := map[string]*peerv1.ReplayResult{}
 	for server, r := range p.Members {
 		if results[server] = r; members[server] == nil && r.GetRest() > 0 {
 			results[server] = &peerv1.ReplayResult{Failure: "it was removed"}
 		}
 	}
-	sum.add(p.Tally)
 	replies := member.AskEach[*peerv1.ReplayResult](ctx, s.Host, answerTime, func(server string) proto.Message {
 		last, begun := p.Members[server]
 		if begun && last.GetRest() == 0 {
@@ -195,7 +173,9 @@ func (s *Store) gather(ctx context.Context, q *peerv1.ReplayQuery, p *peerv1.Rep
 	})
 	for _, reply := range replies {
 		r := cmp.Or(reply.Response, &peerv1.ReplayResult{Failure: string(reply.Failure)})
-		sum.add(r.Tally)
+		if r.Tally != nil {
+			sum.add(r.Tally)
+		}
 		r.Tally, results[reply.Server] = nil, r
 	}
 	p.Members, p.Tally = results, sum.message()

@@ -44,3 +44,16 @@ func TestContinuationCarriesTheRoundsBefore(t *testing.T) {
 		t.Error("a complete replay goes on")
 	}
 }
+
+// A node of 0.7.0 ignores the other policies, whose permissions must not then count as unused.
+func TestAPartWithoutAPolicyDropsIt(t *testing.T) {
+	t.Parallel()
+	sum := newTally()
+	sum.addOther("kept", 7).replayed = 1
+	sum.addOther("ignored", 8)
+	sum.add(&peerv1.ReplayTally{Others: map[string]*peerv1.ReplayTally{"kept": {Replayed: 2, Used: map[uint32]uint32{1: 4}}}})
+	others := tallyOf(sum.message()).message().Others
+	if want := (&peerv1.ReplayTally{Replayed: 3, Used: map[uint32]uint32{1: 4}, Position: 7}); len(others) != 1 || !proto.Equal(others["kept"], want) {
+		t.Errorf("the sum has %v", others)
+	}
+}

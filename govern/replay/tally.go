@@ -26,6 +26,9 @@ type tally struct {
 	unknown         map[string]uint64
 	used            map[uint32]uint32
 	denied, allowed effect
+	// others are those of the other policies of a query, which have a position.
+	others   map[string]*tally
+	position uint64
 }
 
 type effect struct {
@@ -33,14 +36,36 @@ type effect struct {
 	callers  map[string]*conclavev1.AffectedCaller
 }
 
-func newTally() *tally {
-	return &tally{
-		unknown: map[string]uint64{}, used: map[uint32]uint32{},
-		denied: effect{callers: map[string]*conclavev1.AffectedCaller{}}, allowed: effect{callers: map[string]*conclavev1.AffectedCaller{}},
+func newTally() *tally { return &tally{unknown: map[string]uint64{}, used: map[uint32]uint32{}} }
+
+// tallyOf is the inverse of message.
+func tallyOf(m *peerv1.ReplayTally) *tally {
+	t := newTally()
+	for name, other := range m.GetOthers() {
+		t.addOther(name, other.GetPosition())
 	}
+	t.add(m)
+	return t
 }
 
+func (t *tally) addOther(name string, position uint64) *tally {
+	if t.others == nil {
+		t.others = map[string]*tally{}
+	}
+	t.others[name] = newTally()
+	t.others[name].position = position
+	return t.others[name]
+}
+
+// add drops the other policies that a part lacks, because their sums would be incomplete.
 func (t *tally) add(other *peerv1.ReplayTally) {
+	for name, sum := range t.others {
+		if part := other.GetOthers()[name]; part != nil {
+			sum.add(part)
+		} else {
+			delete(t.others, name)
+		}
+	}
 	t.replayed += other.GetReplayed()
 	for reason, n := range other.GetUnknown() {
 		t.unknown[reason] += n
@@ -53,7 +78,13 @@ func (t *tally) add(other *peerv1.ReplayTally) {
 }
 
 func (t *tally) message() *peerv1.ReplayTally {
-	return &peerv1.ReplayTally{Replayed: t.replayed, Unknown: t.unknown, Used: t.used, Denied: t.denied.message(), Allowed: t.allowed.message()}
+	m := &peerv1.ReplayTally{
+		Replayed: t.replayed, Unknown: t.unknown, Used: t.used, Denied: t.denied.message(), Allowed: t.allowed.message(), Others: map[string]*peerv1.ReplayTally{},
+	}
+	for name, other := range t.others {
+		m.Others[name] = &peerv1.ReplayTally{Replayed: other.replayed, Unknown: other.unknown, Used: other.used, Position: other.position}
+	}
+	return m
 }
 
 func (e *effect) add(other *conclavev1.PolicyEffect) {
@@ -83,6 +114,9 @@ func (e *effect) addCaller(c *conclavev1.AffectedCaller) {
 	key := keyOf(c)
 	known := e.callers[key]
 	if known == nil {
+		if e.callers == nil {
+			e.callers = map[string]*conclavev1.AffectedCaller{}
+		}
 		if len(e.callers) < 20*maxCallers {
 			e.callers[key] = c
 		}

@@ -489,7 +489,9 @@ type UnusedPermissionsRequest struct {
 	// The start of the period to examine. The default is 30 days ago.
 	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
 	// The continuation of the previous response.
-	Continuation  string `protobuf:"bytes,2,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	Continuation string `protobuf:"bytes,2,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	// Other policies to examine in the same pass over the logs. It is ignored with a continuation.
+	Others        []string `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -538,6 +540,13 @@ func (x *UnusedPermissionsRequest) GetContinuation() string {
 	return ""
 }
 
+func (x *UnusedPermissionsRequest) GetOthers() []string {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
 type UnusedPermissionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The rules with unused capabilities, in the order of the policy.
@@ -545,7 +554,9 @@ type UnusedPermissionsResponse struct {
 	// What the result is based on.
 	Coverage *ReplayCoverage `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	// Set if the result is not final. Repeat the request with it.
-	Continuation  string `protobuf:"bytes,3,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	Continuation string `protobuf:"bytes,3,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	// The results for the other policies, in the final response. A policy is omitted if it does not exist, if you cannot read its own path, if it changed during the replay, or if an older node took part. Request it separately.
+	Others        []*UnusedOfPolicy `protobuf:"bytes,4,rep,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +612,76 @@ func (x *UnusedPermissionsResponse) GetContinuation() string {
 	return ""
 }
 
+func (x *UnusedPermissionsResponse) GetOthers() []*UnusedOfPolicy {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+type UnusedOfPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the policy.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The rules with unused capabilities, in the order of the policy.
+	Rules []*UnusedRule `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
+	// What the result is based on.
+	Coverage      *ReplayCoverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnusedOfPolicy) Reset() {
+	*x = UnusedOfPolicy{}
+	mi := &file_conclave_v1_policy_replay_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnusedOfPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnusedOfPolicy) ProtoMessage() {}
+
+func (x *UnusedOfPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_policy_replay_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnusedOfPolicy.ProtoReflect.Descriptor instead.
+func (*UnusedOfPolicy) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_policy_replay_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UnusedOfPolicy) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UnusedOfPolicy) GetRules() []*UnusedRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *UnusedOfPolicy) GetCoverage() *ReplayCoverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
 type UnusedRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The line of the rule in the policy.
@@ -617,7 +698,7 @@ type UnusedRule struct {
 
 func (x *UnusedRule) Reset() {
 	*x = UnusedRule{}
-	mi := &file_conclave_v1_policy_replay_proto_msgTypes[8]
+	mi := &file_conclave_v1_policy_replay_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +710,7 @@ func (x *UnusedRule) String() string {
 func (*UnusedRule) ProtoMessage() {}
 
 func (x *UnusedRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_policy_replay_proto_msgTypes[8]
+	mi := &file_conclave_v1_policy_replay_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +723,7 @@ func (x *UnusedRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnusedRule.ProtoReflect.Descriptor instead.
 func (*UnusedRule) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_policy_replay_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_policy_replay_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UnusedRule) GetLine() uint32 {
@@ -714,14 +795,20 @@ const file_conclave_v1_policy_replay_proto_rawDesc = "" +
 	"\tReplayGap\x12\x18\n" +
 	"\x04node\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04node\x12\x1c\n" +
 	"\x06reason\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\x06reason\x122\n" +
-	"\x06before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\"v\n" +
+	"\x06before\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\"\x99\x01\n" +
 	"\x18UnusedPermissionsRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12(\n" +
-	"\fcontinuation\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\fcontinuation\"\xad\x01\n" +
+	"\fcontinuation\x18\x02 \x01(\tB\x04\xa8\xb2\x19\x01R\fcontinuation\x12!\n" +
+	"\x06others\x18\x03 \x03(\tB\t\xa8\xb2\x19\x01ز\x19\x90NR\x06others\"\xe2\x01\n" +
 	"\x19UnusedPermissionsResponse\x12-\n" +
 	"\x05rules\x18\x01 \x03(\v2\x17.conclave.v1.UnusedRuleR\x05rules\x127\n" +
 	"\bcoverage\x18\x02 \x01(\v2\x1b.conclave.v1.ReplayCoverageR\bcoverage\x12(\n" +
-	"\fcontinuation\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\fcontinuation\"r\n" +
+	"\fcontinuation\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\fcontinuation\x123\n" +
+	"\x06others\x18\x04 \x03(\v2\x1b.conclave.v1.UnusedOfPolicyR\x06others\"\x92\x01\n" +
+	"\x0eUnusedOfPolicy\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12-\n" +
+	"\x05rules\x18\x02 \x03(\v2\x17.conclave.v1.UnusedRuleR\x05rules\x127\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x1b.conclave.v1.ReplayCoverageR\bcoverage\"r\n" +
 	"\n" +
 	"UnusedRule\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x18\n" +
@@ -742,7 +829,7 @@ func file_conclave_v1_policy_replay_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_policy_replay_proto_rawDescData
 }
 
-var file_conclave_v1_policy_replay_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_conclave_v1_policy_replay_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_conclave_v1_policy_replay_proto_goTypes = []any{
 	(*WhatIfRequest)(nil),             // 0: conclave.v1.WhatIfRequest
 	(*WhatIfResponse)(nil),            // 1: conclave.v1.WhatIfResponse
@@ -752,30 +839,34 @@ var file_conclave_v1_policy_replay_proto_goTypes = []any{
 	(*ReplayGap)(nil),                 // 5: conclave.v1.ReplayGap
 	(*UnusedPermissionsRequest)(nil),  // 6: conclave.v1.UnusedPermissionsRequest
 	(*UnusedPermissionsResponse)(nil), // 7: conclave.v1.UnusedPermissionsResponse
-	(*UnusedRule)(nil),                // 8: conclave.v1.UnusedRule
-	nil,                               // 9: conclave.v1.ReplayCoverage.UnknownReasonsEntry
-	(*timestamppb.Timestamp)(nil),     // 10: google.protobuf.Timestamp
+	(*UnusedOfPolicy)(nil),            // 8: conclave.v1.UnusedOfPolicy
+	(*UnusedRule)(nil),                // 9: conclave.v1.UnusedRule
+	nil,                               // 10: conclave.v1.ReplayCoverage.UnknownReasonsEntry
+	(*timestamppb.Timestamp)(nil),     // 11: google.protobuf.Timestamp
 }
 var file_conclave_v1_policy_replay_proto_depIdxs = []int32{
-	10, // 0: conclave.v1.WhatIfRequest.since:type_name -> google.protobuf.Timestamp
+	11, // 0: conclave.v1.WhatIfRequest.since:type_name -> google.protobuf.Timestamp
 	2,  // 1: conclave.v1.WhatIfResponse.denied:type_name -> conclave.v1.PolicyEffect
 	2,  // 2: conclave.v1.WhatIfResponse.allowed:type_name -> conclave.v1.PolicyEffect
 	4,  // 3: conclave.v1.WhatIfResponse.coverage:type_name -> conclave.v1.ReplayCoverage
 	3,  // 4: conclave.v1.PolicyEffect.callers:type_name -> conclave.v1.AffectedCaller
-	10, // 5: conclave.v1.AffectedCaller.last:type_name -> google.protobuf.Timestamp
-	10, // 6: conclave.v1.ReplayCoverage.since:type_name -> google.protobuf.Timestamp
-	10, // 7: conclave.v1.ReplayCoverage.until:type_name -> google.protobuf.Timestamp
+	11, // 5: conclave.v1.AffectedCaller.last:type_name -> google.protobuf.Timestamp
+	11, // 6: conclave.v1.ReplayCoverage.since:type_name -> google.protobuf.Timestamp
+	11, // 7: conclave.v1.ReplayCoverage.until:type_name -> google.protobuf.Timestamp
 	5,  // 8: conclave.v1.ReplayCoverage.gaps:type_name -> conclave.v1.ReplayGap
-	9,  // 9: conclave.v1.ReplayCoverage.unknown_reasons:type_name -> conclave.v1.ReplayCoverage.UnknownReasonsEntry
-	10, // 10: conclave.v1.ReplayGap.before:type_name -> google.protobuf.Timestamp
-	10, // 11: conclave.v1.UnusedPermissionsRequest.since:type_name -> google.protobuf.Timestamp
-	8,  // 12: conclave.v1.UnusedPermissionsResponse.rules:type_name -> conclave.v1.UnusedRule
+	10, // 9: conclave.v1.ReplayCoverage.unknown_reasons:type_name -> conclave.v1.ReplayCoverage.UnknownReasonsEntry
+	11, // 10: conclave.v1.ReplayGap.before:type_name -> google.protobuf.Timestamp
+	11, // 11: conclave.v1.UnusedPermissionsRequest.since:type_name -> google.protobuf.Timestamp
+	9,  // 12: conclave.v1.UnusedPermissionsResponse.rules:type_name -> conclave.v1.UnusedRule
 	4,  // 13: conclave.v1.UnusedPermissionsResponse.coverage:type_name -> conclave.v1.ReplayCoverage
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 14: conclave.v1.UnusedPermissionsResponse.others:type_name -> conclave.v1.UnusedOfPolicy
+	9,  // 15: conclave.v1.UnusedOfPolicy.rules:type_name -> conclave.v1.UnusedRule
+	4,  // 16: conclave.v1.UnusedOfPolicy.coverage:type_name -> conclave.v1.ReplayCoverage
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_policy_replay_proto_init() }
@@ -791,7 +882,7 @@ func file_conclave_v1_policy_replay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_policy_replay_proto_rawDesc), len(file_conclave_v1_policy_replay_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -608,7 +608,9 @@ type ReplayQuery struct {
 	Since    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	Until    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
 	// See audit.Range.
-	Before        uint64 `protobuf:"varint,7,opt,name=before,proto3" json:"before,omitempty"`
+	Before uint64 `protobuf:"varint,7,opt,name=before,proto3" json:"before,omitempty"`
+	// The positions of other policies that are examined for unused permissions, by name.
+	Others        map[string]uint64 `protobuf:"bytes,8,rep,name=others,proto3" json:"others,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -692,6 +694,13 @@ func (x *ReplayQuery) GetBefore() uint64 {
 	return 0
 }
 
+func (x *ReplayQuery) GetOthers() map[string]uint64 {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
 // ReplayTally is what a part of the logs has shown.
 type ReplayTally struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -700,7 +709,12 @@ type ReplayTally struct {
 	Denied   *v1.PolicyEffect       `protobuf:"bytes,4,opt,name=denied,proto3" json:"denied,omitempty"`
 	Allowed  *v1.PolicyEffect       `protobuf:"bytes,5,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	// The capabilities that were used, by the number of the rule in the policy.
-	Used          map[uint32]uint32 `protobuf:"bytes,6,rep,name=used,proto3" json:"used,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Used map[uint32]uint32 `protobuf:"bytes,6,rep,name=used,proto3" json:"used,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The tallies of those other policies that the whole part was evaluated for. They omit the unknown requests that
+	// apply to all policies.
+	Others map[string]*ReplayTally `protobuf:"bytes,7,rep,name=others,proto3" json:"others,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The position of one of the other policies.
+	Position      uint64 `protobuf:"varint,8,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -768,6 +782,20 @@ func (x *ReplayTally) GetUsed() map[uint32]uint32 {
 		return x.Used
 	}
 	return nil
+}
+
+func (x *ReplayTally) GetOthers() map[string]*ReplayTally {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+func (x *ReplayTally) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
 }
 
 type ReplayResult struct {
@@ -1142,7 +1170,7 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x02 \x01(\tR\n" +
-	"checkpoint\"\x8a\x02\n" +
+	"checkpoint\"\xff\x02\n" +
 	"\vReplayQuery\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\tR\vnamespaceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1150,20 +1178,29 @@ const file_peer_v1_audit_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\x04R\bposition\x120\n" +
 	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06before\x18\a \x01(\x04R\x06beforeB\v\n" +
-	"\t_proposed\"\xf7\x02\n" +
+	"\x06before\x18\a \x01(\x04R\x06before\x128\n" +
+	"\x06others\x18\b \x03(\v2 .peer.v1.ReplayQuery.OthersEntryR\x06others\x1a9\n" +
+	"\vOthersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\v\n" +
+	"\t_proposed\"\x9e\x04\n" +
 	"\vReplayTally\x12\x1a\n" +
 	"\breplayed\x18\x02 \x01(\x04R\breplayed\x12;\n" +
 	"\aunknown\x18\x03 \x03(\v2!.peer.v1.ReplayTally.UnknownEntryR\aunknown\x121\n" +
 	"\x06denied\x18\x04 \x01(\v2\x19.conclave.v1.PolicyEffectR\x06denied\x123\n" +
 	"\aallowed\x18\x05 \x01(\v2\x19.conclave.v1.PolicyEffectR\aallowed\x122\n" +
-	"\x04used\x18\x06 \x03(\v2\x1e.peer.v1.ReplayTally.UsedEntryR\x04used\x1a:\n" +
+	"\x04used\x18\x06 \x03(\v2\x1e.peer.v1.ReplayTally.UsedEntryR\x04used\x128\n" +
+	"\x06others\x18\a \x03(\v2 .peer.v1.ReplayTally.OthersEntryR\x06others\x12\x1a\n" +
+	"\bposition\x18\b \x01(\x04R\bposition\x1a:\n" +
 	"\fUnknownEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
 	"\tUsedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x9c\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1aO\n" +
+	"\vOthersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.peer.v1.ReplayTallyR\x05value:\x028\x01\"\x9c\x01\n" +
 	"\fReplayResult\x12\x18\n" +
 	"\afailure\x18\x01 \x01(\tR\afailure\x12*\n" +
 	"\x05tally\x18\x02 \x01(\v2\x14.peer.v1.ReplayTallyR\x05tally\x12\x12\n" +
@@ -1206,7 +1243,7 @@ func file_peer_v1_audit_proto_rawDescGZIP() []byte {
 	return file_peer_v1_audit_proto_rawDescData
 }
 
-var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_peer_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_peer_v1_audit_proto_goTypes = []any{
 	(*AuditQuery)(nil),            // 0: peer.v1.AuditQuery
 	(*AuditFound)(nil),            // 1: peer.v1.AuditFound
@@ -1224,41 +1261,46 @@ var file_peer_v1_audit_proto_goTypes = []any{
 	(*Detection)(nil),             // 13: peer.v1.Detection
 	(*DetectionReceipt)(nil),      // 14: peer.v1.DetectionReceipt
 	nil,                           // 15: peer.v1.AuditQuery.NamespacePathsEntry
-	nil,                           // 16: peer.v1.ReplayTally.UnknownEntry
-	nil,                           // 17: peer.v1.ReplayTally.UsedEntry
-	nil,                           // 18: peer.v1.ReplayProgress.MembersEntry
-	nil,                           // 19: peer.v1.Detection.DataEntry
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*v1.AuditEntry)(nil),         // 21: conclave.v1.AuditEntry
-	(*v1.PolicyEffect)(nil),       // 22: conclave.v1.PolicyEffect
+	nil,                           // 16: peer.v1.ReplayQuery.OthersEntry
+	nil,                           // 17: peer.v1.ReplayTally.UnknownEntry
+	nil,                           // 18: peer.v1.ReplayTally.UsedEntry
+	nil,                           // 19: peer.v1.ReplayTally.OthersEntry
+	nil,                           // 20: peer.v1.ReplayProgress.MembersEntry
+	nil,                           // 21: peer.v1.Detection.DataEntry
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*v1.AuditEntry)(nil),         // 23: conclave.v1.AuditEntry
+	(*v1.PolicyEffect)(nil),       // 24: conclave.v1.PolicyEffect
 }
 var file_peer_v1_audit_proto_depIdxs = []int32{
-	20, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
-	20, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
+	22, // 0: peer.v1.AuditQuery.since:type_name -> google.protobuf.Timestamp
+	22, // 1: peer.v1.AuditQuery.until:type_name -> google.protobuf.Timestamp
 	15, // 2: peer.v1.AuditQuery.namespace_paths:type_name -> peer.v1.AuditQuery.NamespacePathsEntry
-	21, // 3: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
-	20, // 4: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
-	20, // 5: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
-	20, // 6: peer.v1.ReplayQuery.since:type_name -> google.protobuf.Timestamp
-	20, // 7: peer.v1.ReplayQuery.until:type_name -> google.protobuf.Timestamp
-	16, // 8: peer.v1.ReplayTally.unknown:type_name -> peer.v1.ReplayTally.UnknownEntry
-	22, // 9: peer.v1.ReplayTally.denied:type_name -> conclave.v1.PolicyEffect
-	22, // 10: peer.v1.ReplayTally.allowed:type_name -> conclave.v1.PolicyEffect
-	17, // 11: peer.v1.ReplayTally.used:type_name -> peer.v1.ReplayTally.UsedEntry
-	9,  // 12: peer.v1.ReplayResult.tally:type_name -> peer.v1.ReplayTally
-	20, // 13: peer.v1.ReplayResult.begins:type_name -> google.protobuf.Timestamp
-	20, // 14: peer.v1.ReplayProgress.since:type_name -> google.protobuf.Timestamp
-	20, // 15: peer.v1.ReplayProgress.until:type_name -> google.protobuf.Timestamp
-	9,  // 16: peer.v1.ReplayProgress.tally:type_name -> peer.v1.ReplayTally
-	18, // 17: peer.v1.ReplayProgress.members:type_name -> peer.v1.ReplayProgress.MembersEntry
-	13, // 18: peer.v1.DetectionReport.detections:type_name -> peer.v1.Detection
-	19, // 19: peer.v1.Detection.data:type_name -> peer.v1.Detection.DataEntry
-	10, // 20: peer.v1.ReplayProgress.MembersEntry.value:type_name -> peer.v1.ReplayResult
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	23, // 3: peer.v1.AuditFound.entries:type_name -> conclave.v1.AuditEntry
+	22, // 4: peer.v1.AuditFound.reached:type_name -> google.protobuf.Timestamp
+	22, // 5: peer.v1.AuditFound.begins:type_name -> google.protobuf.Timestamp
+	22, // 6: peer.v1.ReplayQuery.since:type_name -> google.protobuf.Timestamp
+	22, // 7: peer.v1.ReplayQuery.until:type_name -> google.protobuf.Timestamp
+	16, // 8: peer.v1.ReplayQuery.others:type_name -> peer.v1.ReplayQuery.OthersEntry
+	17, // 9: peer.v1.ReplayTally.unknown:type_name -> peer.v1.ReplayTally.UnknownEntry
+	24, // 10: peer.v1.ReplayTally.denied:type_name -> conclave.v1.PolicyEffect
+	24, // 11: peer.v1.ReplayTally.allowed:type_name -> conclave.v1.PolicyEffect
+	18, // 12: peer.v1.ReplayTally.used:type_name -> peer.v1.ReplayTally.UsedEntry
+	19, // 13: peer.v1.ReplayTally.others:type_name -> peer.v1.ReplayTally.OthersEntry
+	9,  // 14: peer.v1.ReplayResult.tally:type_name -> peer.v1.ReplayTally
+	22, // 15: peer.v1.ReplayResult.begins:type_name -> google.protobuf.Timestamp
+	22, // 16: peer.v1.ReplayProgress.since:type_name -> google.protobuf.Timestamp
+	22, // 17: peer.v1.ReplayProgress.until:type_name -> google.protobuf.Timestamp
+	9,  // 18: peer.v1.ReplayProgress.tally:type_name -> peer.v1.ReplayTally
+	20, // 19: peer.v1.ReplayProgress.members:type_name -> peer.v1.ReplayProgress.MembersEntry
+	13, // 20: peer.v1.DetectionReport.detections:type_name -> peer.v1.Detection
+	21, // 21: peer.v1.Detection.data:type_name -> peer.v1.Detection.DataEntry
+	9,  // 22: peer.v1.ReplayTally.OthersEntry.value:type_name -> peer.v1.ReplayTally
+	10, // 23: peer.v1.ReplayProgress.MembersEntry.value:type_name -> peer.v1.ReplayResult
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_peer_v1_audit_proto_init() }
@@ -1274,7 +1316,7 @@ func file_peer_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_v1_audit_proto_rawDesc), len(file_peer_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -137,7 +137,7 @@ func policyUnused() *cobra.Command {
 		Use: "unused [NAME]", Short: "List the permissions that nobody has used",
 		Long: `List the capabilities in a policy that no request in the audit logs of all nodes
 has used. Without NAME, the command examines every policy except root and
-default, one after the other.
+default.
 
 The command requires the read capability on sys/policies/unused/NAME, and read
 and sudo on sys/audit-search. It exits with code 2 if a node did not respond.`,
@@ -155,15 +155,16 @@ and sudo on sys/audit-search. It exits with code 2 if a node did not respond.`,
 		if err != nil {
 			return err
 		}
+		cli.Spinner.Start("replaying the audit logs")
+		all, err := cluster.UnusedPermissionsOfAll(c.Context(), names, time.Time(*since))
+		if err != nil {
+			return err
+		}
 		sections, byName := cli.Sections{}, map[string]json.RawMessage{}
 		var failed error
 		for _, name := range names {
-			cli.Spinner.Start("replaying the audit logs against " + name)
-			out, err := cluster.UnusedPermissions(c.Context(), name, time.Time(*since))
-			if err == nil {
-				byName[name], err = protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(out)
-			}
-			if err != nil {
+			out := all[name]
+			if byName[name], err = (protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}).Marshal(out); err != nil {
 				return err
 			}
 			t := cli.NewTable("LINE", "PATH", "UNUSED", "USED")
