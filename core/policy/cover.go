@@ -94,9 +94,13 @@ type layer struct {
 	index          func() *index
 }
 
-func (a *ACL) layers() []layer {
+// layers indexes only the places that can meet those of an ACL, because a comparison asks about no
+// other paths.
+func (a *ACL) layers(near *ACL) []layer {
 	of := func(part *ACL) layer {
-		return layer{part.places, a.denies, part != a, sync.OnceValue(func() *index { return indexOf(part.places) })}
+		return layer{part.places, a.denies, part != a, sync.OnceValue(func() *index {
+			return indexOf(slices.DeleteFunc(slices.Clone(part.places), func(p *place) bool { return !near.root.mayMeet(&p.pattern) }))
+		})}
 	}
 	if a.ordinary == nil {
 		return []layer{of(a)}
@@ -106,8 +110,8 @@ func (a *ACL) layers() []layer {
 
 // restrains returns a rule by which a allows less than b, as their templates are now.
 func (c *comparison) restrains(a, b *ACL) *Rule {
-	others := b.layers()
-	for _, c.a = range a.layers() {
+	others := b.layers(b)
+	for _, c.a = range a.layers(b) {
 		for _, c.b = range others {
 			for _, q := range c.b.places {
 				if q.ends(^Deny, c.now).IsZero() {

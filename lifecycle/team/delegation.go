@@ -99,6 +99,7 @@ func (r *request) conflict(t *team, granted *policy.Policy, held *holdings) (str
 	if err != nil {
 		return "", err
 	}
+	all = granted.Interacting(all)
 	if rule := granted.OverriddenLimit(all, r.call.Now); rule != nil {
 		return fmt.Sprintf("the restriction of %q in the policy %s, which can apply to the member", rule.Path, rule.Policy), nil
 	}
