@@ -29,6 +29,7 @@ type Deriver struct {
 	// watchers have to list again.
 	unheard bool
 	marks   marks
+	groups  groupLog
 	// spellings are as in derived.
 	spellings *btree.Map[string, string]
 	held      held
@@ -82,7 +83,7 @@ func (d *Deriver) Derive(s *fsm.State) (any, error) {
 	d.homes = map[string]*home{"": newHome("", nil, d.ring.Namespace(""))}
 	d.lost, d.spellings, d.held = newLost(), new(btree.Map[string, string]), held{new(btree.Map[string, int64])}
 	d.marks, d.expiry, d.orders = newMarks(s.Index()), newExpiry(s.Index()), ordersOf(s)
-	d.promoted = promotionsOf(s)
+	d.promoted, d.groups = promotionsOf(s), newGroupLog()
 	waiting := map[string][]found{"": make([]found, 0, s.Len())}
 	for name, r := range s.Scan("") {
 		if !isOpen(name) {
@@ -125,7 +126,7 @@ func (d *Deriver) Compact(last any) any {
 }
 
 func (d *Deriver) publish() *derived {
-	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, observer: &d.observer, terms: slices.Clone(d.terms)}
+	return &derived{items: itemTree{d.items.Copy()}, homes: d.homes, opening: d.opening, complete: d.complete(), marks: d.marks.copy(), groups: d.groups, spellings: d.spellings.Copy(), held: d.held.Copy(), expiry: d.expiry.copy(), lost: d.lost, observer: &d.observer, terms: slices.Clone(d.terms)}
 }
 
 // newItem returns the item of a record that is not opened yet.
@@ -344,6 +345,9 @@ func (d *Deriver) mark(h *home, path string, revision uint64) {
 		if strings.HasPrefix(path, prefix) {
 			d.setMark(h.id, i, revision)
 		}
+	}
+	if strings.HasPrefix(path, marked[Groups]) {
+		d.logGroup(h, path)
 	}
 	switch _, inside, _ := strings.Cut(path, "/"); {
 	case inside == engine.IssuerCatalog, strings.HasPrefix(inside, engine.IssuerPrefix):

@@ -39,6 +39,7 @@ type derived struct {
 	opening  map[string]*home
 	complete bool
 	marks    marksView
+	groups   groupLog
 	// spellings finds aliases whose names are not in the form that is compared. The key is the
 	// whole path with that form, a zero byte and the whole path; the value is the path.
 	spellings sortedMap[string]

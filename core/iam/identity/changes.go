@@ -73,7 +73,7 @@ func (s *Store) changesOfGroup(tx *state.Tx, id string, matters func(string) boo
 	if err != nil {
 		return nil, err
 	}
-	before, after := cmp.Or(table.byID[id], &group{id: id, GroupRecord: new(peerv1.GroupRecord)}), &group{id: id, GroupRecord: record}
+	before, after := cmp.Or(table.find(byID, id), &group{id: id, GroupRecord: new(peerv1.GroupRecord)}), &group{id: id, GroupRecord: record}
 	had, has := access.Sorted(table.given(before)), access.Sorted(table.given(after))
 	if !slices.ContainsFunc(slices.Concat(had, has), matters) {
 		return nil, nil

@@ -1,13 +1,10 @@
 package identity
 
 import (
-	"bytes"
 	"cmp"
 	"iter"
 	"slices"
 	"strings"
-
-	"github.com/tidwall/btree"
 
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/mount"
@@ -31,158 +28,37 @@ type group struct {
 
 // Table has all groups of a namespace, as one state knows them. It never changes.
 type Table struct {
-	all     []*group
-	byID    map[string]*group
-	byName  map[string]*group
-	byAlias map[string]*group   // by the accessor and the name of the alias
-	parents map[string][]*group // by the id of a group: those that have it as a member
+	entries entryTree
 	members memberTree
 }
 
-// memberTree hides a *btree.BTreeG[membership] from other packages, each of which would compile all
-// its methods again.
-type memberTree struct{ tree any }
-
-//go:noinline
-func (t memberTree) Ascend(from membership, yield func(membership) bool) {
-	t.tree.(*btree.BTreeG[membership]).Ascend(from, yield)
-}
-
-// membership says that an entity is itself a member of a group.
-type membership struct{ entity, group rawID }
-
-func (m membership) compare(o membership) int {
-	if c := bytes.Compare(m.entity[:], o.entity[:]); c != 0 {
-		return c
-	}
-	return bytes.Compare(m.group[:], o.group[:])
-}
-
-func (m membership) less(o membership) bool { return m.compare(o) < 0 }
-
-// roster follows the groups of a namespace. As their members may be many, only what changes is
-// worked out.
-type roster struct {
-	groups  map[string]*group
-	members *btree.BTreeG[membership]
-}
-
-// Groups returns the groups of a namespace.
-func (s *Store) Groups(v *state.View) (*Table, error) {
-	at := engine.Revision{Epoch: v.Revision().Epoch, Index: v.Marks()[state.Groups]}
-	if t, ok := s.tables.Get(v.Namespace(), at); ok {
-		return t, nil
-	}
-	s.grouping.Lock()
-	defer s.grouping.Unlock()
-	if t, ok := s.tables.Get(v.Namespace(), at); ok {
-		return t, nil
-	}
-	kept, _ := s.rosters.Get(v.Namespace(), at.Epoch)
-	r, ok := kept.(*roster)
-	if !ok {
-		r = &roster{members: btree.NewBTreeGOptions(membership.less, btree.Options{NoLocks: true})}
-		s.rosters.Put(v.Namespace(), at.Epoch, r)
-	}
-	t, err := r.follow(v)
-	if err == nil {
-		s.tables.Put(v.Namespace(), at, t)
-	}
-	return t, err
-}
-
-// Prepare works out who belongs to which group before anybody asks. What fails here fails again for
-// who asks.
-func (s *Store) Prepare(v *state.View) {
-	for in := range v.Namespaces() {
-		_, _ = s.Groups(in)
-	}
-}
-
-// follow takes in how the groups are in a view.
-func (r *roster) follow(v *state.View) (*Table, error) {
-	t := &Table{byID: map[string]*group{}, byName: map[string]*group{}, byAlias: map[string]*group{}, parents: map[string][]*group{}}
-	for path := range v.Scan(groupsPrefix, "") {
-		id, revision := strings.TrimPrefix(path, groupsPrefix), v.RevisionOf(path)
-		g := r.groups[id]
-		if g == nil || g.revision != revision {
-			record, err := state.Read(v.Begin(false), path, new(peerv1.GroupRecord))
-			if err != nil {
-				return nil, err
-			}
-			g = &group{id, revision, record}
+// each visits the groups of a key in the order of their IDs.
+func (t *Table) each(in groupIndex, key string, visit func(*group)) {
+	t.entries.Ascend(entry{index: in, key: key}, func(e entry) bool {
+		fits := e.index == in && e.key == key
+		if fits {
+			visit(e.group)
 		}
-		t.add(g)
-	}
-	if r.members.Len() == 0 {
-		r.begin(t.all)
-	}
-	for id, old := range r.groups {
-		if g := t.byID[id]; g != old {
-			r.leave(old, g)
-		}
-	}
-	for id, g := range t.byID {
-		if old := r.groups[id]; g != old {
-			r.join(old, g)
-		}
-	}
-	r.groups, t.members = t.byID, memberTree{r.members.Copy()}
-	return t, nil
+		return fits
+	})
 }
 
-// begin takes in all groups at once. A tree grows fastest in order.
-func (r *roster) begin(groups []*group) {
-	var all []membership
-	r.groups = map[string]*group{}
-	for _, g := range groups {
-		all = slices.AppendSeq(all, g.memberships())
-		r.groups[g.id] = g
-	}
-	slices.SortFunc(all, membership.compare)
-	for _, m := range all {
-		r.members.Load(m)
-	}
+// find returns the group with a key, or nil.
+func (t *Table) find(in groupIndex, key string) (found *group) {
+	t.each(in, key, func(g *group) { found = g })
+	return found
 }
 
-// leave removes the members that a group no longer has; g is nil when there is no such group any
-// more.
-func (r *roster) leave(old, g *group) {
-	for m := range old.memberships() {
-		if g == nil || !g.has(m.entity) {
-			r.members.Delete(m)
-		}
-	}
+// parents returns the groups that have a group as a member.
+func (t *Table) parents(id string) (all []*group) {
+	t.each(byMember, id, func(g *group) { all = append(all, g) })
+	return all
 }
 
-// join adds the members that a group had not; old is nil when there was no such group.
-func (r *roster) join(old, g *group) {
-	for m := range g.memberships() {
-		if old == nil || !old.has(m.entity) {
-			r.members.Set(m)
-		}
-	}
-}
-
-func (g *group) memberships() iter.Seq[membership] {
-	id := rawOf(g.id)
-	return func(yield func(membership) bool) {
-		for raw := range rawMembers(g.GroupRecord) {
-			if !yield(membership{raw, id}) {
-				return
-			}
-		}
-	}
-}
-
-func (t *Table) add(g *group) {
-	t.all = append(t.all, g)
-	t.byID[g.id], t.byName[nameKey(g.Name)] = g, g
-	if g.Alias != nil {
-		t.byAlias[g.Alias.Accessor+"/"+g.Alias.Name] = g
-	}
-	for _, id := range g.Groups {
-		t.parents[id] = append(t.parents[id], g)
+// after yields the groups of an index whose keys follow one, in order.
+func (t *Table) after(in groupIndex, key string) iter.Seq[*group] {
+	return func(yield func(*group) bool) {
+		t.entries.Ascend(entry{index: in, key: key}, func(e entry) bool { return e.index == in && (e.key == key || yield(e.group)) })
 	}
 }
 
@@ -194,13 +70,13 @@ func (t *Table) of(e *Entity) (all []*group, direct int) {
 			if m.entity != first.entity {
 				return false
 			}
-			all = append(all, t.byID[m.group.String()])
+			all = append(all, t.find(byID, m.group.String()))
 			return true
 		})
 	}
 	for _, a := range e.Aliases {
 		for _, name := range a.Groups {
-			if g := t.byAlias[a.Accessor+"/"+name]; g != nil {
+			if g := t.find(byAlias, a.Accessor+"/"+name); g != nil {
 				all = append(all, g)
 			}
 		}
@@ -213,7 +89,7 @@ func (t *Table) of(e *Entity) (all []*group, direct int) {
 
 // spelled finds a group by its name as it is written, see spelledEntity.
 func (t *Table) spelled(name string) *group {
-	if g := t.byName[nameKey(name)]; g != nil && g.Name == name {
+	if g := t.find(byName, nameKey(name)); g != nil && g.Name == name {
 		return g
 	}
 	return nil
@@ -221,7 +97,7 @@ func (t *Table) spelled(name string) *group {
 
 // IDOf returns the ID of the group with a name, or "" if there is none.
 func (t *Table) IDOf(name string) string {
-	if g := t.byName[nameKey(name)]; g != nil {
+	if g := t.find(byName, nameKey(name)); g != nil {
 		return g.id
 	}
 	return ""
@@ -230,7 +106,7 @@ func (t *Table) IDOf(name string) string {
 // above adds the groups that the given ones are in, however deep.
 func (t *Table) above(groups []*group) []*group {
 	for i := 0; i < len(groups); i++ {
-		for _, parent := range t.parents[groups[i].id] {
+		for _, parent := range t.parents(groups[i].id) {
 			if !slices.Contains(groups, parent) {
 				groups = append(groups, parent)
 			}
@@ -248,7 +124,7 @@ func (t *Table) Login(m *mount.Mount, metadata map[string]string, groups []strin
 func (t *Table) known(m *mount.Mount, names []string) (known []string) {
 	for _, name := range names {
 		name = groupName(m.Engine, name)
-		if t.byAlias[m.Accessor+"/"+name] != nil {
+		if t.find(byAlias, m.Accessor+"/"+name) != nil {
 			known = append(known, name)
 		}
 	}
@@ -268,7 +144,7 @@ func groupName(e *engine.Engine, name string) string {
 
 // ID returns the id of the group with a name or id, "" when there is none.
 func (t *Table) ID(name string) string {
-	if g := cmp.Or(t.byID[name], t.byName[nameKey(name)]); g != nil {
+	if g := cmp.Or(t.find(byID, name), t.find(byName, nameKey(name))); g != nil {
 		return g.id
 	}
 	return ""

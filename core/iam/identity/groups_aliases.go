@@ -14,15 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/fault"
 )
 
-func (t *Table) byAliasID(id string) *group {
-	for _, g := range t.all {
-		if g.Alias != nil && g.Alias.Id == id {
-			return g
-		}
-	}
-	return nil
-}
-
 func (s *Store) describeGroupAlias(v *state.View, g *group) *conclavev1.GroupAlias {
 	a := g.Alias
 	if a == nil {
@@ -41,7 +32,7 @@ func (s *Store) readGroupAlias(_ context.Context, call *engine.Call, _ *conclave
 	if err != nil {
 		return nil, err
 	}
-	g := table.byAliasID(call.Path)
+	g := table.find(byAliasID, call.Path)
 	if g == nil {
 		return nil, errNoAlias
 	}
@@ -50,7 +41,7 @@ func (s *Store) readGroupAlias(_ context.Context, call *engine.Call, _ *conclave
 
 func (s *Store) listGroupAliases(_ context.Context, call *engine.Call, in *conclavev1.IdentityListRequest) (*conclavev1.IdentityList, error) {
 	v := state.Whole(call.Tx).View
-	return s.groupPage(call, in, in.After, func(g *group) (string, string) { return g.Alias.GetId(), g.Alias.GetId() },
+	return s.groupPage(call, in, byAliasID, in.After, func(g *group) string { return g.Alias.Id },
 		func(g *group, _ *Table) *conclavev1.IdentityList_Info {
 			a := s.describeGroupAlias(v, g)
 			return &conclavev1.IdentityList_Info{Name: a.Name, Alias: &conclavev1.EntityAlias{
@@ -70,7 +61,7 @@ func (s *Store) namesGroupAlias(call *engine.Call, input proto.Message) (bool, e
 	if err != nil {
 		return false, err
 	}
-	owner := table.byID[in.CanonicalId]
+	owner := table.find(byID, in.CanonicalId)
 	return in.Id != "" || owner != nil && owner.Alias != nil, nil
 }
 
@@ -88,7 +79,7 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 	if err != nil {
 		return nil, err
 	}
-	from, to := table.byAliasID(id), table.byID[in.CanonicalId]
+	from, to := table.find(byAliasID, id), table.find(byID, in.CanonicalId)
 	switch {
 	case id != "" && from == nil:
 		return nil, errNoAlias
@@ -117,7 +108,7 @@ func (s *Store) changeGroupAlias(ctx context.Context, call *engine.Call, in *con
 		return nil, fault.New(fault.Invalid, "an alias needs a name and the mount_accessor of an auth method; see 'conclave read sys/auth'")
 	}
 	after := &peerv1.GroupAliasRecord{Id: before.Id, Accessor: m.Accessor, Name: groupName(m.Engine, set.Name), Created: before.Created, Updated: call.Now.Unix()}
-	if other := table.byAlias[after.Accessor+"/"+after.Name]; other != nil && other != from {
+	if other := table.find(byAlias, after.Accessor+"/"+after.Name); other != nil && other != from {
 		return nil, fault.New(fault.AlreadyExists, "another group alias already has this name for this auth method")
 	}
 	change := access.Change{Gives: table.given(to), Speaks: slices.Concat(table.spoken(to), table.spoken(from))}
@@ -147,7 +138,7 @@ func (s *Store) deleteGroupAlias(ctx context.Context, call *engine.Call, _ *conc
 	if err != nil {
 		return nil, err
 	}
-	g := table.byAliasID(call.Path)
+	g := table.find(byAliasID, call.Path)
 	if g == nil {
 		return nil, errNoAlias
 	}

@@ -87,7 +87,7 @@ func (s *Store) changeGroup(ctx context.Context, call *engine.Call, in *conclave
 	if err != nil {
 		return nil, err
 	}
-	before := table.byID[id]
+	before := table.find(byID, id)
 	switch {
 	case id != "" && before == nil:
 		return nil, errNoGroup
@@ -153,12 +153,12 @@ func (g *group) kind() string {
 
 // check refuses a group that would not fit among the others.
 func (t *Table) check(g *group) error {
-	if other := t.byName[nameKey(g.Name)]; other != nil && other.id != g.id {
+	if other := t.find(byName, nameKey(g.Name)); other != nil && other.id != g.id {
 		return fault.New(fault.AlreadyExists, "the name is already in use; names that differ only in case or spaces are considered equal")
 	}
 	up := t.above([]*group{g})
 	for _, id := range g.Groups {
-		if t.byID[id] == nil {
+		if t.find(byID, id) == nil {
 			return fault.New(fault.NotFound, "member_group_ids contains an unknown group ID")
 		}
 		if slices.ContainsFunc(up, func(g *group) bool { return g.id == id }) {
@@ -241,7 +241,7 @@ func (t *Table) spoken(g *group) (templates []string) {
 }
 
 func (s *Store) deleteGroup(ctx context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.IdentityEmpty, error) {
-	return s.dropGroup(ctx, call, func(t *Table) *group { return t.byID[call.Path] })
+	return s.dropGroup(ctx, call, func(t *Table) *group { return t.find(byID, call.Path) })
 }
 
 func (s *Store) deleteGroupByName(ctx context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.IdentityEmpty, error) {
@@ -265,7 +265,7 @@ func (s *Store) dropGroup(ctx context.Context, call *engine.Call, find func(*Tab
 	}
 	auditGroup(call, g.id, g.GroupRecord, nil)
 	tx.Delete(groupsPrefix + g.id)
-	for _, parent := range table.parents[g.id] {
+	for _, parent := range table.parents(g.id) {
 		rest := proto.CloneOf(parent.GroupRecord)
 		rest.Groups = slices.DeleteFunc(rest.Groups, func(id string) bool { return id == g.id })
 		if err := state.Write(tx, groupsPrefix+parent.id, rest, 0); err != nil {

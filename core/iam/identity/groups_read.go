@@ -34,7 +34,7 @@ func (g *group) members(v *state.View) (ids []string) {
 }
 
 func (s *Store) readGroup(_ context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.Group, error) {
-	return s.groupAnswer(call, func(t *Table) *group { return t.byID[call.Path] })
+	return s.groupAnswer(call, func(t *Table) *group { return t.find(byID, call.Path) })
 }
 
 func (s *Store) readGroupByName(_ context.Context, call *engine.Call, _ *conclavev1.IdentityRequest) (*conclavev1.Group, error) {
@@ -49,17 +49,17 @@ func (s *Store) lookupGroup(_ context.Context, call *engine.Call, in *conclavev1
 func (s *Store) lookedUpGroup(v *state.View, t *Table, in *conclavev1.IdentityLookupRequest) *group {
 	switch {
 	case in.Id != "":
-		return t.byID[in.Id]
+		return t.find(byID, in.Id)
 	case in.Name != "":
-		return t.byName[nameKey(in.Name)]
+		return t.find(byName, nameKey(in.Name))
 	case in.AliasId != "":
-		return t.byAliasID(in.AliasId)
+		return t.find(byAliasID, in.AliasId)
 	}
 	_, m := s.mounts.ByAccessor(v, in.AliasMountAccessor)
 	if m == nil {
 		return nil
 	}
-	return t.byAlias[m.Accessor+"/"+groupName(m.Engine, in.AliasName)]
+	return t.find(byAlias, m.Accessor+"/"+groupName(m.Engine, in.AliasName))
 }
 
 func (s *Store) groupAnswer(call *engine.Call, find func(*Table) *group) (*conclavev1.Group, error) {
@@ -76,55 +76,45 @@ func (s *Store) groupAnswer(call *engine.Call, find func(*Table) *group) (*concl
 		Id: g.id, Name: g.Name, Type: g.kind(), Metadata: g.Metadata, Policies: g.Policies, MemberEntityIds: g.members(v), MemberGroupIds: g.Groups,
 		Alias: s.describeGroupAlias(v, g), CreationTime: at(g.Created), LastUpdateTime: at(g.Updated),
 	}
-	for _, parent := range table.parents[g.id] {
+	for _, parent := range table.parents(g.id) {
 		out.ParentGroupIds = append(out.ParentGroupIds, parent.id)
 	}
 	return out, nil
 }
 
 func (s *Store) listGroups(_ context.Context, call *engine.Call, in *conclavev1.IdentityListRequest) (*conclavev1.IdentityList, error) {
-	return s.groupPage(call, in, in.After, func(g *group) (string, string) { return g.id, g.id }, sizeOf)
+	return s.groupPage(call, in, byID, in.After, func(g *group) string { return g.id }, sizeOf)
 }
 
 func (s *Store) listGroupNames(_ context.Context, call *engine.Call, in *conclavev1.IdentityListRequest) (*conclavev1.IdentityList, error) {
-	return s.groupPage(call, in, nameKey(in.After), func(g *group) (string, string) { return nameKey(g.Name), g.Name }, sizeOf)
+	return s.groupPage(call, in, byName, nameKey(in.After), func(g *group) string { return g.Name }, sizeOf)
 }
 
 func sizeOf(g *group, table *Table) *conclavev1.IdentityList_Info {
-	size := &conclavev1.IdentityList_GroupSize{NumMemberEntities: uint32(g.size()), NumParentGroups: uint32(len(table.parents[g.id]))}
+	size := &conclavev1.IdentityList_GroupSize{NumMemberEntities: uint32(g.size()), NumParentGroups: uint32(len(table.parents(g.id)))}
 	return &conclavev1.IdentityList_Info{Name: g.Name, Size: size}
 }
 
-// groupPage lists groups in the order of the first thing that key returns, and shows the second
-// with what there is to say about them.
-func (s *Store) groupPage(call *engine.Call, in *conclavev1.IdentityListRequest, after string, key func(*group) (order, shown string),
+// groupPage lists groups in the order of an index.
+func (s *Store) groupPage(call *engine.Call, in *conclavev1.IdentityListRequest, order groupIndex, after string, key func(*group) string,
 	about func(*group, *Table) *conclavev1.IdentityList_Info,
 ) (*conclavev1.IdentityList, error) {
 	table, err := s.Groups(state.Whole(call.Tx).View)
 	if err != nil {
 		return nil, err
 	}
-	all := slices.SortedFunc(slices.Values(table.all), func(a, b *group) int {
-		x, _ := key(a)
-		y, _ := key(b)
-		return strings.Compare(x, y)
-	})
 	limit := in.Limit
 	if limit == 0 || limit > maxPage {
 		limit = maxPage
 	}
 	out := &conclavev1.IdentityList{KeyInfo: map[string]*conclavev1.IdentityList_Info{}}
-	for _, g := range all {
-		order, shown := key(g)
-		switch {
-		case order <= after: // or nothing to show
-			continue
-		case len(out.Keys) == int(limit):
+	for g := range table.after(order, after) {
+		if len(out.Keys) == int(limit) {
 			out.NextAfter = out.Keys[limit-1]
 			return out, nil
 		}
-		out.Keys = append(out.Keys, shown)
-		out.KeyInfo[shown] = about(g, table)
+		out.Keys = append(out.Keys, key(g))
+		out.KeyInfo[key(g)] = about(g, table)
 	}
 	return out, nil
 }

@@ -29,10 +29,10 @@ func (s *Store) PoliciesThrough(v *state.View, record string) ([]string, error) 
 		return nil, nil
 	}
 	table, err := s.Groups(v)
-	if err != nil || table.byID[id] == nil {
+	if err != nil || table.find(byID, id) == nil {
 		return nil, err
 	}
-	return table.given(table.byID[id]), nil
+	return table.given(table.find(byID, id)), nil
 }
 
 // HasHolder reports whether a group gives a policy to a holder that counts, directly or through its

@@ -45,7 +45,8 @@ func (s *Store) CheckKeptID(tx *state.Tx, id string) error {
 		if err != nil {
 			return err
 		}
-		if Exists(in, id) || GroupExists(in, id) || in.Index(aliasIDsPrefix+id) != nil || table.byAliasID(id) != nil {
+		isAlias := in.Index(aliasIDsPrefix+id) != nil || table.find(byAliasID, id) != nil
+		if Exists(in, id) || GroupExists(in, id) || isAlias {
 			return fault.New(fault.AlreadyExists, "an entity, group or alias already has this ID")
 		}
 	}

@@ -17,13 +17,7 @@ var (
 			fields["alias"] = struct{}{}
 		}
 	}, schema.Unchanged)
-	identitiesShape = engine.Changed(func(fields map[string]any) {
-		engine.OnePage(fields)
-		info, _ := fields["key_info"].(map[string]any)
-		for key, about := range info {
-			info[key] = keyInfo(about.(map[string]any))
-		}
-	}, identitiesSchema)
+	identitiesShape = engine.Shape{Response: identitiesSchema, Encode: encodeList}
 )
 
 // writeInVault turns an empty response into 204, by which Vault's clients recognize that a group or
@@ -34,19 +28,3 @@ var writeInVault = engine.Vault{Missing: engine.BadRequest, Status: func(respons
 	}
 	return http.StatusOK
 }}
-
-// keyInfo is what a list tells of an alias, a group or an entity.
-func keyInfo(about map[string]any) map[string]any {
-	if alias, ok := about["alias"].(map[string]any); ok {
-		for _, name := range []string{"id", "metadata", "creation_time", "last_update_time"} {
-			delete(alias, name)
-		}
-		alias["local"] = false
-		return alias
-	}
-	if size, ok := about["size"].(map[string]any); ok {
-		size["name"] = about["name"]
-		return size
-	}
-	return about
-}

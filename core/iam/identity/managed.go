@@ -27,11 +27,11 @@ type Group struct {
 
 // Group returns the group with an ID, or nil.
 func (t *Table) Group(id string) *Group {
-	g := t.byID[id]
+	g := t.find(byID, id)
 	if g == nil {
 		return nil
 	}
-	return &Group{id, g.GroupRecord, len(t.parents[id]) > 0, t.given(g), t.spoken(g)}
+	return &Group{id, g.GroupRecord, len(t.parents(id)) > 0, t.given(g), t.spoken(g)}
 }
 
 // Members returns the entities that belong to the group itself.
@@ -41,7 +41,7 @@ func (g *Group) Members(v *state.View) []string {
 
 // Aliased returns the ID of the external group for a group of an auth method, or "".
 func (t *Table) Aliased(m *mount.Mount, name string) string {
-	if g := t.byAlias[m.Accessor+"/"+groupName(m.Engine, name)]; g != nil {
+	if g := t.find(byAlias, m.Accessor+"/"+groupName(m.Engine, name)); g != nil {
 		return g.id
 	}
 	return ""
@@ -90,7 +90,7 @@ func (s *Store) DeleteGroup(tx *state.Tx, now time.Time, id string) error {
 		return err
 	}
 	tx.Delete(groupsPrefix + id)
-	for _, parent := range table.parents[id] {
+	for _, parent := range table.parents(id) {
 		if err := s.Unnest(tx, now, id, parent.id); err != nil {
 			return err
 		}

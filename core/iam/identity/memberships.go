@@ -35,7 +35,7 @@ func (t *Table) membershipOf(g *group) Membership {
 // Memberships returns the direct memberships of an entity.
 func (t *Table) Memberships(e *access.Entity) (all []Membership) {
 	for _, named := range e.Subject.Groups {
-		g := t.byID[named.ID]
+		g := t.find(byID, named.ID)
 		has := func(id string) bool { return g.has(rawOf(id)) }
 		if g.External || has(e.ID) || slices.ContainsFunc(e.Merged, has) {
 			all = append(all, t.membershipOf(g))
@@ -46,7 +46,7 @@ func (t *Table) Memberships(e *access.Entity) (all []Membership) {
 
 // External returns the memberships that auth methods can confer.
 func (t *Table) External() (all []Membership) {
-	for _, g := range t.all {
+	for g := range t.after(byID, "") {
 		if g.Alias != nil {
 			all = append(all, t.membershipOf(g))
 		}

@@ -8,7 +8,7 @@ func aliasSchema(t schema.Type) schema.Type {
 	return t.With(schema.Boolean("local", schema.Compatibility))
 }
 
-// identitiesSchema has the fields of keyInfo for entities, groups and aliases together.
+// identitiesSchema has the fields of listWriter.info for entities, groups and aliases together.
 func identitiesSchema(t schema.Type) schema.Type {
 	info := *t.Field("key_info").Elem
 	alias := aliasSchema(info.Field("alias")).Without("id", "name", "metadata", "creation_time", "last_update_time")
