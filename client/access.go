@@ -15,7 +15,9 @@ func (c *Client) Access() Access { return Access{c} }
 const (
 	accessExceptionsPath = "sys/access/exceptions"
 	accessReviewsPath    = "sys/access/reviews"
-	accessPage           = 2000
+	// accessPage is large, because each page evaluates all access. The cluster shortens a page that
+	// would not fit in a response.
+	accessPage = 50_000
 )
 
 // Checklist computes the rollout checklist.

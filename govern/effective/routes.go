@@ -2,7 +2,7 @@ package effective
 
 import (
 	"context"
-	"slices"
+	"sort"
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
@@ -45,16 +45,33 @@ func (s *Store) readWho(ctx context.Context, call *engine.Call, in *conclavev1.A
 		return nil, err
 	}
 	out.Path = strings.TrimPrefix(out.Path, from)
-	var identities []string
-	for _, grant := range out.Grants {
-		identities = append(identities, identityKey(grant))
-	}
-	identities, out.NextAfter = engine.Page(slices.Compact(identities), in.After, in.Limit, engine.ByName)
-	out.Grants = slices.DeleteFunc(out.Grants, func(grant *conclavev1.AccessGrant) bool {
-		_, onPage := slices.BinarySearch(identities, identityKey(grant))
-		return !onPage
-	})
+	out.Grants, out.NextAfter = pageOfIdentities(out.Grants, in.After, in.Limit)
 	return out, nil
+}
+
+// maxPageGrants ends a page before its limit, so that the response fits in a message. Each page
+// evaluates all access again, so clients request large ones.
+const maxPageGrants = 50_000
+
+// pageOfIdentities returns the grants of up to limit identities. The grants are sorted by identity.
+func pageOfIdentities(all []*conclavev1.AccessGrant, after string, limit uint32) (page []*conclavev1.AccessGrant, next *string) {
+	all = all[sort.Search(len(all), func(i int) bool { return identityKey(all[i]) > after }):]
+	last, identities := "", uint32(0)
+	for i, grant := range all {
+		key := identityKey(grant)
+		if key == last {
+			continue
+		}
+		if isFull(identities, i, limit) {
+			return all[:i], &last
+		}
+		last, identities = key, identities+1
+	}
+	return all, nil
+}
+
+func isFull(items uint32, grants int, limit uint32) bool {
+	return limit > 0 && (items == limit || grants >= maxPageGrants)
 }
 
 func (s *Store) readWhat(_ context.Context, call *engine.Call, in *conclavev1.AccessWhatRequest) (*conclavev1.AccessWhat, error) {

@@ -114,7 +114,7 @@ func (g *Graph) pageOf(own map[*Principal]bool, after string, limit uint32) (pag
 		if len(rows) == 0 {
 			continue
 		}
-		if secrets++; limit > 0 && secrets > limit {
+		if isFull(secrets, len(page), limit) {
 			return page, new(page[len(page)-1].Path), nil
 		}
 		if orders.Denies() { // an order can select one secret of a class
@@ -124,6 +124,7 @@ func (g *Graph) pageOf(own map[*Principal]bool, after string, limit uint32) (pag
 			}
 			rows = describe(hits)
 		}
+		secrets++
 		for _, row := range rows {
 			row = proto.CloneOf(row)
 			row.Path, row.Environment = s.Path, s.Environment

@@ -98,7 +98,12 @@ func describe(hits []hit) (all []*conclavev1.AccessGrant) {
 			rows[r].Access = granted[r].names()
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *conclavev1.AccessGrant) int { return strings.Compare(identityKey(a), identityKey(b)) })
+	slices.SortStableFunc(all, func(a, b *conclavev1.AccessGrant) int {
+		if a.Namespace == b.Namespace { // a key takes an allocation
+			return strings.Compare(a.Identity, b.Identity)
+		}
+		return strings.Compare(identityKey(a), identityKey(b))
+	})
 	return all
 }
 
