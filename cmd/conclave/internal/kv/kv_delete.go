@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -103,14 +104,14 @@ func deleteBelow(c *cobra.Command, name string) error {
 		return err
 	}
 	var found []string
-	var versions []uint32 // what is shown now, even if a newer one comes meanwhile
+	var all []doomed
 	shown := cli.NewTable("SECRET", "VERSION")
 	for e, err := range kv.ListAll(c.Context(), folder) {
 		if err != nil {
 			return err
 		}
 		if !e.Deleted && e.Version != 0 || kv.Unversioned() {
-			found, versions = append(found, e.Name), append(versions, e.Version)
+			found, all = append(found, e.Name), append(all, doomed{e.Name, strings.TrimPrefix(folder+"/"+e.Name, "/"), e.Version})
 			shown.Add(name+"/"+e.Name, cli.FormatNonZero(e.Version))
 		}
 	}
@@ -118,48 +119,86 @@ func deleteBelow(c *cobra.Command, name string) error {
 		return fmt.Errorf("no secrets to delete under %s; omit -r to delete a single secret", cli.Printable(name))
 	}
 	effect, way := "This deletes the latest version of each secret.", " Run `conclave kv undelete` to restore one."
-	remove := func(path string, version uint32) error { return kv.Delete(c.Context(), path, version) }
 	if kv.Unversioned() {
 		effect, way = "This permanently deletes each secret, because the mount is not versioned.", ""
-		remove = func(path string, _ uint32) error { return kv.Purge(c.Context(), path) }
 	}
 	if err := cli.Confirm(c, "%s%s", shown, effect); err != nil {
 		return err
 	}
-	if err := removeAll(found, func(i int) error { return remove(strings.TrimPrefix(folder+"/"+found[i], "/"), versions[i]) }); err != nil {
+	if err := removeAll(c.Context(), kv, all); err != nil {
 		return err
 	}
 	return cli.Show(c, map[string]any{"path": name, "deleted": found}, cli.Linef("Deleted %s under %s/.%s", cli.Plural(len(found), "secret"), cli.Printable(name), way))
 }
 
+// doomed is a secret to delete, with the version that was shown, even if a newer one comes
+// meanwhile.
+type doomed struct {
+	name, path string // in the directory, and in the mount
+	version    uint32
+}
+
+// deleter is the part of client.KV that removeAll uses.
+type deleter interface {
+	Unversioned() bool
+	BatchWrite(context.Context, *client.Batch) ([]client.Version, error)
+	Delete(ctx context.Context, path string, versions ...uint32) error
+	Purge(ctx context.Context, path string) error
+}
+
+// batchSize is the most writes that a request can have.
+const batchSize = 256
+
 // removeAll repeats rejected removals while others succeed, because a secret can be removed only
 // after the variables that refer to it.
-func removeAll(names []string, remove func(i int) error) error {
-	removed := map[int]bool{}
-	for {
+func removeAll(ctx context.Context, kv deleter, all []doomed) error {
+	for removed, rest := 0, all; len(rest) > 0; {
+		var rejected []doomed
 		var failure error
-		before := len(removed)
-		for i, name := range names {
-			if removed[i] {
+		for batch := range slices.Chunk(rest, batchSize) {
+			if removeTogether(ctx, kv, batch) {
+				removed += len(batch)
 				continue
 			}
-			err := remove(i)
-			if err == nil {
-				removed[i] = true
-				continue
+			for _, s := range batch {
+				err := removeOne(ctx, kv, s)
+				if err == nil {
+					removed++
+					continue
+				}
+				rejected, failure = append(rejected, s), fmt.Errorf("failed at %s: %w", cli.Printable(s.name), err)
+				if !errors.Is(err, client.ErrPrecondition) {
+					return fmt.Errorf("deleted %d of %d secrets, then %w", removed, len(all), failure)
+				}
 			}
-			failure = fmt.Errorf("failed at %s: %w", cli.Printable(name), err)
-			if !errors.Is(err, client.ErrPrecondition) {
-				break
-			}
 		}
-		if failure == nil {
-			return nil
+		if len(rejected) == len(rest) {
+			return fmt.Errorf("deleted %d of %d secrets, then %w", removed, len(all), failure)
 		}
-		if len(removed) == before || !errors.Is(failure, client.ErrPrecondition) {
-			return fmt.Errorf("deleted %d of %d secrets, then %w", len(removed), len(names), failure)
-		}
+		rest = rejected
 	}
+	return nil
+}
+
+// removeTogether reports whether it has removed all secrets. A batch fails as a whole, so only
+// single requests can say which secret is in the way.
+func removeTogether(ctx context.Context, kv deleter, all []doomed) bool {
+	if kv.Unversioned() || len(all) == 1 {
+		return false
+	}
+	var batch client.Batch
+	for _, s := range all {
+		batch.Delete(s.path, s.version)
+	}
+	_, err := kv.BatchWrite(ctx, &batch)
+	return err == nil
+}
+
+func removeOne(ctx context.Context, kv deleter, s doomed) error {
+	if kv.Unversioned() {
+		return kv.Purge(ctx, s.path)
+	}
+	return kv.Delete(ctx, s.path, s.version)
 }
 
 func kvUndelete() *cobra.Command {
