@@ -8,7 +8,6 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/envimport"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -49,7 +48,7 @@ func (r *request) importVariables() error {
 		return notImported(errors.New(advice))
 	}
 	variables, warnings, err := dotenv.Parse(string(text), expand)
-	if err := cmp.Or(err, envimport.CheckFitsSecret(variables)); err != nil {
+	if err != nil {
 		return notImported(err)
 	}
 	if len(variables) == 0 {

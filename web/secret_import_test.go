@@ -41,5 +41,5 @@ func TestImportOfTooManyVariables(t *testing.T) {
 	for i := range 10_001 {
 		fmt.Fprintf(&file, "V%d=1\n", i)
 	}
-	newWorld(t, 1).asRoot().get("secrets/import?path=secret/many").submit("Import", "file", file.String()).shows("has 10001 variables, and a secret holds 10000")
+	newWorld(t, 1).asRoot().get("secrets/import?path=secret/many").submit("Import", "file", file.String()).shows("has more than the 10000 variables that a secret holds")
 }

@@ -19,6 +19,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/object"
 )
 
 // Variable is a name with its value.
@@ -51,6 +52,9 @@ var (
 	errTrailing  = errors.New("text follows the closing quote; if another tool wrote this file, export JSON instead")
 )
 
+// ErrTooMany stops Parse, so that a huge file costs no more than one at the limit.
+var ErrTooMany = fmt.Errorf("the file has more than the %d variables that a secret holds; split it, and import each part into its own secret", object.MaxFields)
+
 // Parse returns the variables of a file in their order. With expand, $NAME and ${NAME} outside of
 // single quotes are replaced by the value from an earlier line, never from the environment. Each
 // line that has another reading gets a warning.
@@ -67,6 +71,9 @@ func Parse(text string, expand bool) (all []Variable, warnings []string, err err
 			continue
 		}
 		variables, after, err := p.line(rest)
+		if len(all)+len(variables) > object.MaxFields {
+			return nil, nil, ErrTooMany
+		}
 		p.literal = false
 		for _, v := range variables {
 			if _, twice := p.defined[v.Name]; err == nil && twice {
@@ -249,6 +256,9 @@ func Format(all []Variable) (string, error) {
 // fromDoppler recognizes a .env download by the three variables that Doppler adds. It puts every
 // value in double quotes, and has already resolved its references.
 func fromDoppler(text string) bool {
-	has := func(name string) bool { return strings.Contains("\n"+text, "\nDOPPLER_"+name+`="`) }
+	has := func(name string) bool {
+		start := "DOPPLER_" + name + `="`
+		return strings.HasPrefix(text, start) || strings.Contains(text, "\n"+start)
+	}
 	return has("PROJECT") && has("CONFIG") && has("ENVIRONMENT")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/object"
 )
 
 var (
@@ -38,13 +39,17 @@ func (p parser) exportsSeveral(text string) bool {
 // exportLine reads such a line in one of the two ways, with a warning, or rejects it.
 func (p *parser) exportLine(text string) (all []Variable, rest string, err error) {
 	words := text[len(exportKeyword.FindString(text)):]
+	shell := parser{examples: true}
+	inShell, afterShell, shellErr := shell.exportedVariables(words)
+	if shellErr == ErrTooMany {
+		return inShell, afterShell, shellErr
+	}
 	isOneValue := keyValueList.MatchString(words) || invalidInShell.MatchString(words)
 	if isOneValue && !secondExport.MatchString(words) {
 		// One value would hide the later names. That is safe only if the line is not accepted as
 		// several variables, and never where only the names matter.
-		shell := parser{examples: true}
-		if _, rest, err := shell.exportedVariables(words); err == nil || p.examples {
-			return nil, rest, errSeveral
+		if shellErr == nil || p.examples {
+			return nil, afterShell, errSeveral
 		}
 		v, rest, err := p.variable(text)
 		p.warn("%.80s has the whole rest of its line, as in dotenv libraries, but a shell would cut it at the first space; "+
@@ -71,6 +76,9 @@ func (p *parser) exportedVariables(words string) (all []Variable, rest string, e
 		all = append(all, v)
 		if err == nil && mixesCases(all[0], v) {
 			err = errSeveral
+		}
+		if len(all) > object.MaxFields {
+			err = ErrTooMany
 		}
 	}
 	_, rest, _ = strings.Cut(rest, "\n")

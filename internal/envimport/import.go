@@ -57,14 +57,6 @@ func Import(text []byte, o Options) (values map[string]string, warnings []string
 	return f.check(o)
 }
 
-// CheckFitsSecret rejects a file with more variables than one secret has fields.
-func CheckFitsSecret(all []dotenv.Variable) error {
-	if len(all) > object.MaxFields {
-		return fmt.Errorf("the file has %d variables, and a secret holds %d; split it, and import each part into its own secret", len(all), object.MaxFields)
-	}
-	return nil
-}
-
 // check applies the rules that all formats share.
 func (f file) check(o Options) (values map[string]string, warnings []string, err error) {
 	unexpanded, err := f.expand(o.Expand, o.ExpandValues)
@@ -179,6 +171,8 @@ func parse(text []byte, expand bool) (f file, err error) {
 	switch start := bytes.TrimSpace(text); {
 	case !utf8.Valid(text):
 		return f, errors.New("the file is not valid UTF-8; save it as UTF-8")
+	case isHugeJSON(start):
+		return f, errTooMany
 	case bytes.HasPrefix(start, []byte("[")):
 		f, err = parseInfisical(start)
 	case bytes.HasPrefix(start, []byte("{")):
@@ -190,12 +184,25 @@ func parse(text []byte, expand bool) (f file, err error) {
 	default:
 		f.isDotenv = true
 		f.variables, f.warnings, err = dotenv.Parse(string(text), expand)
+		if errors.Is(err, dotenv.ErrTooMany) {
+			err = errTooMany
+		}
 		return f, err
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errTooMany) {
 		err = dotenv.Explained(string(text), err)
 	}
 	return f, err
+}
+
+// isHugeJSON counts without parsing. It allows for exports that describe each variable with many
+// fields.
+func isHugeJSON(text []byte) bool {
+	if !bytes.HasPrefix(text, []byte("[")) && !bytes.HasPrefix(text, []byte("{")) {
+		return false
+	}
+	size := object.Measure(text)
+	return size.Fields+size.Items > 100*maxImport
 }
 
 // parseJSON rejects nested values, which are usually another tool's metadata.

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
-	"github.com/conclave-secrets/conclave/internal/envimport"
 	"github.com/conclave-secrets/conclave/internal/textfile"
 )
 
@@ -49,8 +48,6 @@ outside of single quotes, is rejected.`,
 				err = errors.New("the file is not valid UTF-8")
 			case err == nil && len(variables) == 0:
 				err = errors.New("the file contains no variables")
-			case err == nil:
-				err = envimport.CheckFitsSecret(variables)
 			}
 			if err != nil {
 				return fmt.Errorf("%s was not imported: %w", cli.Printable(args[0]), err)
