@@ -67,6 +67,9 @@ type Credentials struct {
 	OpenFieldsAt func(call *Call, version uint32) ([]Field, error)
 	// OpenVersions yields the fields of each version that is not destroyed, the newest first.
 	OpenVersions func(call *Call) iter.Seq2[[]Field, error]
+	// OpenSkim spares a search the work of OpenFields, or with earlier that of OpenVersions. It
+	// tests texts, such that each value of a Field is one of them or reference.Embedded in one.
+	OpenSkim func(call *Call, earlier bool, test func(text []byte) bool) (Skim, error)
 	// Issued is set by engines that issue certificates. They also use [Call.AuditIssued].
 	Issued *Issuance
 	// Drill is required.
@@ -82,6 +85,14 @@ type Held struct {
 	// PublicKey is set for a CA or a certificate. Data is then its private key in PEM format, if
 	// the engine has it. The key grants access until the Entry is revoked, expired or absent.
 	PublicKey crypto.PublicKey
+}
+
+// Skim is the result of Credentials.OpenSkim.
+type Skim struct {
+	// Found says that a text has passed the test.
+	Found bool
+	// Intact says that all versions since the first are retained, and that none is deleted.
+	Intact bool
 }
 
 // Field is a top-level field of a stored value. Raw bytes are one field without a name.

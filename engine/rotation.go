@@ -83,6 +83,8 @@ type Values struct {
 	VariableOrigins func(call *Call) (map[string]VariableOrigin, error)
 	// VariableSpans returns the known values of all fields, without their bytes.
 	VariableSpans func(call *Call) ([]VariableSpan, error)
+	// Writes returns who wrote the retained versions and the spans, at a fraction of their cost.
+	Writes func(call *Call) (Writes, error)
 	// Declarations returns the declared kinds by name, also those of removed variables.
 	Declarations func(*Call) (map[string]string, error)
 	// VariableHistory returns the changes of one variable, or of all for "".

@@ -21,6 +21,20 @@ type VariableOrigin struct {
 // VariableWriter is the writer of a version. Versions from before storage format 5 have no Entity.
 type VariableWriter struct{ Name, Entity string }
 
+// Writes is the result of Values.Writes.
+type Writes struct {
+	// All can also have writes that changed nothing.
+	All []VersionWrite
+	// Pruned says that some versions are not retained.
+	Pruned bool
+}
+
+// VersionWrite is one author of a version.
+type VersionWrite struct {
+	VariableWriter
+	At time.Time
+}
+
 // VariableSpan is a run of versions in which a variable had one value. Some may be gone.
 type VariableSpan struct {
 	Name        string

@@ -16,7 +16,8 @@ import (
 func credentials() *engine.Credentials {
 	return &engine.Credentials{
 		Kinds: []string{engine.KindSecret},
-		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenStored: held, OpenFields: secretFields, OpenFieldsAt: fieldsAt, OpenVersions: versionFields, Labels: labelsOf,
+		Scan:  engine.NamesBelow(""), Get: inventoryEntry, OpenStored: held, OpenFields: secretFields, OpenFieldsAt: fieldsAt, OpenVersions: versionFields, OpenSkim: skim,
+		Labels: labelsOf,
 		Describes: func(name string) engine.Permission {
 			return engine.Permission{Verb: engine.Read, Path: "metadata/" + name}
 		},
@@ -25,7 +26,7 @@ func credentials() *engine.Credentials {
 			OpenValue: versionValue, OpenHidden: hiddenValue, OpenPending: pending, Generate: generate, Propose: propose, Promote: promote, End: endVersion,
 			Certificate: certificateOf, WithKeyPair: withKeyPair, CopyAges: copyAges, Variables: describeVariables, PutReferences: putReferences,
 			Quotings: quotings, VariableOrigins: variableOrigins, VariableSpans: variableSpans, Declarations: declarationsOf, VariableHistory: variableHistory, Annotate: annotate, SetCustom: mergeCustom, Backdate: backdate,
-			PutPreview: putPreview,
+			PutPreview: putPreview, Writes: writesOf,
 		},
 		Drill: engine.Drill{Write: "data/canary", Body: `{"data": {"password": "` + engine.DrillSecret + `"}}`, Read: "data/canary"},
 	}
@@ -142,19 +143,11 @@ func versionFields(call *engine.Call) iter.Seq2[[]engine.Field, error] {
 
 // markableFields returns the fields of a version, and the text of its references.
 func (e *edit) markableFields(i int) (fields []engine.Field, err error) {
-	value, err := e.valueAt(i)
+	value, stored, err := e.contentAt(i)
 	if err != nil {
 		return nil, err
 	}
-	public, declared, stored := e.publicFields(), e.declarations(), e.references
-	if i < len(e.versions)-1 {
-		r, ok, err := e.call.Tx.Get(versionPath(e.call.Path, e.number(i)))
-		if stored = nil; err != nil {
-			return nil, err
-		} else if ok {
-			_, stored = splitOlder(e.versions[i].kind, r.Value)
-		}
-	}
+	public, declared := e.publicFields(), e.declarations()
 	references, files, err := loadReferences(stored)
 	annotated := func(name string) reference.Kind {
 		return reference.Declared(declared[name], slices.Contains(files, name))

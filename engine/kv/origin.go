@@ -72,16 +72,22 @@ func (e *edit) class() conclavev1.Class { return conclavev1.Class(e.index.Class)
 // valueAt returns the value of a version that is not destroyed, even if it is deleted. A damaged
 // object counts as bytes, so that it can be replaced.
 func (e *edit) valueAt(i int) (class.Value, error) {
+	value, _, err := e.contentAt(i)
+	return value, err
+}
+
+// contentAt is valueAt with the encoded references of the version.
+func (e *edit) contentAt(i int) (_ class.Value, references []byte, _ error) {
 	if i == len(e.versions)-1 {
 		e.checked = e.versions[i].kind == object && (e.checked || jsonobject.Check(e.value) == nil)
-		return class.Value{Object: e.checked, Data: e.value}, nil
+		return class.Value{Object: e.checked, Data: e.value}, e.references, nil
 	}
 	r, ok, err := e.call.Tx.Get(versionPath(e.call.Path, e.number(i)))
 	if err != nil || !ok {
-		return class.Value{}, err
+		return class.Value{}, nil, err
 	}
-	data, _ := splitOlder(e.versions[i].kind, r.Value)
-	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(data) == nil, Data: data}, nil
+	data, references := splitOlder(e.versions[i].kind, r.Value)
+	return class.Value{Object: e.versions[i].kind == object && jsonobject.Check(data) == nil, Data: data}, references, nil
 }
 
 // trace derives the origins of a record that has none, from the newest versions that repeat the

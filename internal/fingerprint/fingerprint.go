@@ -30,11 +30,16 @@ const maxKey = 10 << 10
 // Digest returns the SHA-256 of the label and the value. Surrounding whitespace does not count, and
 // neither does the format of a private key.
 func Digest(value []byte) [Size]byte {
-	value, _ = normalize(value)
 	var buffer [128]byte
-	input := append(append(buffer[:0], label...), value...)
+	input := append(append(buffer[:0], label...), Normalized(value)...)
 	defer clear(input)
 	return sha256.Sum256(input)
+}
+
+// Normalized returns the bytes of a value that its Digest depends on.
+func Normalized(value []byte) []byte {
+	value, _ = normalize(value)
+	return value
 }
 
 // PublicKeyOf returns PublicKey for the public half of a private key, and nil for other values.

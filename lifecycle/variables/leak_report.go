@@ -29,6 +29,7 @@ func (l *leak) report(ctx context.Context) error {
 		return err
 	}
 	reads := l.Variables.As(l.tx.View.Begin(false), l.call.Now, l.caller, l.from, l.remote()) // a new reader must not repeat the request
+	reads.Sieve = l.sieve
 	x := exposure{new(conclavev1.VariableDetails), reads}
 	for i, p := range l.places {
 		rotator := rotatorOf(p.Item)

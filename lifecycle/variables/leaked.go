@@ -42,6 +42,8 @@ type leak struct {
 	values  [][]byte
 	// earlier are the secrets whose marks change for an earlier or deleted version.
 	earlier []resolver.Copy
+	// sieve passes the work of the search for copies on to the search for holders.
+	sieve *resolver.Sieve
 }
 
 func (r *request) authorizeLeak(in *conclavev1.LeakRequest) (config, error) {
@@ -180,13 +182,19 @@ func (l *leak) add(c resolver.Copy) {
 func (l *leak) search(ctx context.Context, what string, find func(context.Context, *resolver.Query) ([]resolver.Copy, error)) ([]resolver.Copy, error) {
 	namespace, now, remote := l.tx.View.Namespace(), l.call.Now, l.remote()
 	question := sha256.Sum256(bytes.Join(l.values, []byte{0}))
-	found, err := engine.Ask(ctx, l.call, what+string(question[:]), func(ctx context.Context) (found []resolver.Copy, err error) {
+	type result struct {
+		copies []resolver.Copy
+		sieve  *resolver.Sieve
+	}
+	found, err := engine.Ask(ctx, l.call, what+string(question[:]), func(ctx context.Context) (found result, err error) {
 		err = domain.Read(l.Host, func(root *state.View) (err error) {
 			in, open := root.In(namespace)
 			if !open {
 				return state.ErrNamespaceSealed
 			}
-			found, err = find(ctx, l.Variables.As(in.Begin(false), now, l.caller, l.from, remote))
+			q := l.Variables.As(in.Begin(false), now, l.caller, l.from, remote)
+			found.copies, err = find(ctx, q)
+			found.sieve = q.Sieve
 			return err
 		})
 		return found, err
@@ -196,11 +204,17 @@ func (l *leak) search(ctx context.Context, what string, find func(context.Contex
 	} else if err != nil {
 		l.out.Notes = append(l.out.Notes, "The search for "+what+" is incomplete: "+fault.From(err).Msg+".")
 	}
-	return found, nil
+	if found.sieve != nil {
+		l.sieve = found.sieve
+	}
+	return found.copies, nil
 }
 
 func (l *leak) findCopies(ctx context.Context) error {
-	found, err := l.search(ctx, "copies", func(ctx context.Context, q *resolver.Query) ([]resolver.Copy, error) { return q.Copies(ctx, l.values) })
+	found, err := l.search(ctx, "copies", func(ctx context.Context, q *resolver.Query) ([]resolver.Copy, error) {
+		q.Sieve = resolver.NewSieve(l.values)
+		return q.Copies(ctx, l.values)
+	})
 	if err != nil {
 		return err
 	}

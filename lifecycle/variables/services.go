@@ -1,6 +1,7 @@
 package variables
 
 import (
+	"bytes"
 	"context"
 	"path"
 	"slices"
@@ -49,6 +50,12 @@ func (r *request) maySeeNames(c config) bool {
 	return r.may(policy.Read, c.in("subkeys")) || r.may(policy.Read, c.in("data"))
 }
 
+// admitNames fails if an order or an approval requirement hides the names of a config.
+func (r *request) admitNames(c config) error {
+	names, _ := r.resolve(c.in("subkeys"))
+	return r.Guard.CheckRead(cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: r.caller, Remote: r.remote(), Target: names})
+}
+
 // describe opens the secret only for its names.
 func (r *request) describe(c config, withNames bool) *conclavev1.ServiceEnvironment {
 	e := &conclavev1.ServiceEnvironment{Name: path.Base(c.app), Mount: c.mountPath, Path: c.name()}
@@ -71,8 +78,7 @@ func (r *request) describe(c config, withNames bool) *conclavev1.ServiceEnvironm
 	if withNames && !e.Writable && r.mayPropose(c) == nil {
 		e.Proposable = new(true)
 	}
-	names, _ := r.resolve(c.in("subkeys"))
-	err := r.Guard.CheckRead(cutoff.Call{View: r.tx.View, Now: r.call.Now, Caller: r.caller, Remote: r.remote(), Target: names})
+	err := r.admitNames(c)
 	if err == nil && withNames && e.Version > 0 {
 		e.Variables, err = c.mount.Engine.Credentials.Values.Variables(r.callTo(c.mount, c.name()))
 	}
@@ -239,7 +245,11 @@ func (r *request) summarize(service *conclavev1.ServiceVariables) error {
 // search returns a service of the caller that has a matching variable, or that could have one.
 func (r *request) search(id, text string) *conclavev1.ServiceVariables {
 	service, found := &conclavev1.ServiceVariables{Owner: path.Dir(id), Name: path.Base(id)}, false
-	for _, c := range r.configsOf(id) {
+	configs := r.configsOf(id)
+	if text != "" && !slices.ContainsFunc(configs, func(c config) bool { return r.mayMatch(c, text) }) {
+		return nil
+	}
+	for _, c := range configs {
 		e := r.describe(c, text != "")
 		e.Variables = slices.DeleteFunc(e.Variables, func(v *conclavev1.VariableInfo) bool { return !strings.Contains(strings.ToUpper(v.Name), text) })
 		service.Environments, found = append(service.Environments, e), found || text == "" || len(e.Variables) > 0 || e.Unknown != ""
@@ -248,4 +258,22 @@ func (r *request) search(id, text string) *conclavev1.ServiceVariables {
 		return nil
 	}
 	return service
+}
+
+// mayMatch spares most services the work of describe. It is false only if the caller would see the
+// names of a config, and none contains the text.
+func (r *request) mayMatch(c config, text string) bool {
+	if c.mount == nil || !r.maySeeNames(c) || r.admitNames(c) != nil {
+		return true
+	}
+	matches := func(name []byte) bool { return containsUpper(name, text) }
+	return r.versionOf(c) > 0 && !r.query().LacksName(c.place(), matches)
+}
+
+// containsUpper allocates only for a name with lowercase letters.
+func containsUpper(name []byte, text string) bool {
+	if slices.ContainsFunc(name, func(b byte) bool { return b >= 'a' }) {
+		name = bytes.ToUpper(name)
+	}
+	return bytes.Contains(name, []byte(text))
 }

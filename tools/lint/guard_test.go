@@ -10,7 +10,7 @@ import (
 // A feature that opened values or waived the check of writes itself would bypass orders and
 // requirements, and be missing from the manual's exemptions.
 func TestOnlyTheGuardOpensValues(t *testing.T) {
-	reserved, uses := []string{"OpenStored", "OpenFields", "OpenFieldsAt", "OpenVersions", "OpenValue", "OpenHidden", "OpenPending", "AllowAll", "Allowance"}, map[string]bool{}
+	reserved, uses := []string{"OpenStored", "OpenFields", "OpenFieldsAt", "OpenVersions", "OpenSkim", "OpenValue", "OpenHidden", "OpenPending", "AllowAll", "Allowance"}, map[string]bool{}
 	repository(t).files(func(path string, file *ast.File, set *token.FileSet) {
 		if forTests(path) || !within(path, "core", "lifecycle", "govern", "server", "transport") {
 			return

@@ -38,7 +38,11 @@ func (q *Query) Copies(ctx context.Context, values [][]byte) ([]Copy, error) {
 	if len(values) == 0 {
 		return nil, nil
 	}
-	return q.Search(ctx, Matching(values))
+	if q.Sieve.covers(values) {
+		return q.search(ctx, Matching(values), q.Sieve)
+	}
+	sieve := sieveOf(values)
+	return q.search(ctx, sieve.matches, sieve)
 }
 
 // Matcher reports whether a value is one that is searched for.
@@ -47,12 +51,20 @@ type Matcher func(value []byte) bool
 // Matching accepts the values, and the tokens in them.
 func Matching(values [][]byte) Matcher {
 	wanted := map[[fingerprint.Size]byte]bool{}
-	for _, value := range values {
-		if wanted[fingerprint.Digest(value)] = true; tokenIn(value) != nil {
-			wanted[fingerprint.Digest(tokenIn(value))] = true
-		}
+	for _, value := range withTokens(values) {
+		wanted[fingerprint.Digest(value)] = true
 	}
 	return func(value []byte) bool { return wanted[fingerprint.Digest(value)] }
+}
+
+func withTokens(values [][]byte) [][]byte {
+	all := slices.Clone(values)
+	for _, value := range values {
+		if token := tokenIn(value); token != nil {
+			all = append(all, token)
+		}
+	}
+	return all
 }
 
 // keysInside returns the generated words in a credential that is one line of text, such as JSON or
@@ -78,7 +90,11 @@ func tokenIn(value []byte) []byte {
 }
 
 // Search is Copies with any comparison. With an error, it returns what it has found.
-func (q *Query) Search(ctx context.Context, wanted Matcher) (all []Copy, failed error) {
+func (q *Query) Search(ctx context.Context, wanted Matcher) ([]Copy, error) {
+	return q.search(ctx, wanted, &Sieve{matches: wanted})
+}
+
+func (q *Query) search(ctx context.Context, wanted Matcher, sieve *Sieve) (all []Copy, failed error) {
 	v := q.Tx.View
 	table, err := q.Mounts.Table(v)
 	if err != nil {
@@ -93,7 +109,8 @@ func (q *Query) Search(ctx context.Context, wanted Matcher) (all []Copy, failed 
 			if err := ctx.Err(); err != nil {
 				return all, fault.From(err)
 			}
-			if p, readable := PlaceIn(at, m, name); readable && q.MayRead(p) == nil {
+			secret := secretAt{at, m, name}
+			if p, readable := secret.place(); readable && q.maySearch(p) && q.skim(secret, sieve).Found {
 				found, err := q.searchIn(p, m, name, wanted)
 				if all = append(all, found...); err != nil {
 					failed = fault.Wrap(err, fault.KindOf(err), "%s: %s", p, fault.From(err).Msg)
@@ -102,6 +119,19 @@ func (q *Query) Search(ctx context.Context, wanted Matcher) (all []Copy, failed 
 		}
 	}
 	return all, failed
+}
+
+// maySearch is MayRead for an existing secret. The searches of one query share the decisions.
+func (q *Query) maySearch(p reference.Place) bool {
+	may, known := q.searchable[p]
+	if !known && !q.exempt {
+		if q.searchable == nil {
+			q.searchable = map[reference.Place]bool{}
+		}
+		may = q.MayRead(p) == nil
+		q.searchable[p] = may
+	}
+	return may || q.exempt
 }
 
 func isSearched(m *mount.Mount) bool {

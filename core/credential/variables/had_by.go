@@ -80,7 +80,7 @@ func (q *Query) HadBy(ctx context.Context, subject Subject) (Knowledge, error) {
 		if err := ctx.Err(); err != nil {
 			return Knowledge{}, fault.From(err)
 		}
-		if p, readable := secret.place(); readable && q.MayRead(p) != nil {
+		if p, readable := secret.place(); readable && !q.maySearch(p) {
 			k.gaps.lines = append(k.gaps.lines, gapOutside)
 		}
 		switch isLimited := subject.NeedsMetadata && secret.mount.IsKV(); {
@@ -104,7 +104,35 @@ func (q *Query) HadBy(ctx context.Context, subject Subject) (Knowledge, error) {
 	return Knowledge{k.known, k.gaps.sentences()}, err
 }
 
+// skipUntouched spares most secrets the work of a timeline. If it is certain that the subject has
+// neither read nor written one, it notes the gaps and reports true.
+func (k *knowledgeSearch) skipUntouched(secret secretAt) bool {
+	values := secret.mount.Engine.Credentials.Values
+	if values == nil || values.Writes == nil || k.Tx.View.Index(state.SchedulesPrefix+secret.record()) != nil {
+		return false
+	}
+	history, err := k.Readers.History(k.Tx.View, secret.record())
+	if err != nil || slices.ContainsFunc(history.Readers, func(r readers.Reader) bool { return k.Is(r) != readers.No }) {
+		return false
+	}
+	writes, err := values.Writes(k.callAbout(secret))
+	isOwn := func(w engine.VersionWrite) bool {
+		return k.Is(k.holderOf(w.VariableWriter, w.At, readers.Certain).Reader) != readers.No
+	}
+	if err != nil || slices.ContainsFunc(writes.All, isOwn) {
+		return false
+	}
+	k.gaps.addForgotten(&timeline{secretAt: secret, history: history}, k.Began)
+	if writes.Pruned {
+		k.gaps.add(gapGoneWrites, secret)
+	}
+	return true
+}
+
 func (k *knowledgeSearch) examine(secret secretAt) error {
+	if secret.hasVersions() && k.skipUntouched(secret) {
+		return nil
+	}
 	t, err := k.timelineOf(secret)
 	if err != nil {
 		return err

@@ -101,7 +101,7 @@ func (t *timeline) newest() uint32 {
 // so a deleted version needs the permission to change the secret.
 func (q *Query) openable(s secretAt, retained []*conclavev1.Version) (all []*conclavev1.Version) {
 	p, _ := s.place()
-	if q.MayRead(p) != nil {
+	if !q.maySearch(p) {
 		return nil
 	}
 	mayChange := sync.OnceValue(func() bool { return q.May(policy.Update, p.APIPath()) })

@@ -44,11 +44,15 @@ type Query struct {
 	Now time.Time
 	// Caller is nil for exempt work, and for an anonymous caller, who can read nothing.
 	Caller *access.Caller
+	// Sieve lets the searches for its values share one pass over the secrets, also among the
+	// queries of one request. WhoHad sets it.
+	Sieve *Sieve
 
 	exempt       bool
 	from, remote string
 	opened       map[versionAt]*Secret
 	marks        map[reference.Place]marked
+	searchable   map[reference.Place]bool
 }
 
 // As returns a query for a caller. From is the path from the caller's namespace to that of the

@@ -56,11 +56,11 @@ func (q *Query) WhoHad(ctx context.Context, wanted Wanted) (Audience, error) {
 	for _, source := range wanted.Sources {
 		values = append(values, source.Credentials...)
 	}
-	withKeys := slices.Clone(values)
-	for _, value := range values {
-		withKeys = append(withKeys, keysInside(value)...)
+	own := NewSieve(values)
+	if !q.Sieve.covers(values) {
+		q.Sieve = own
 	}
-	s := &audienceSearch{Query: q, Wanted: wanted, matches: Matching(values), matchesKey: Matching(withKeys), holders: map[holderID]*readers.Holder{}, since: q.Now}
+	s := &audienceSearch{Query: q, Wanted: wanted, matches: Matching(values), matchesKey: own.matches, holders: map[holderID]*readers.Holder{}, since: q.Now}
 	all, err := s.searched(len(values) > 0)
 	if err != nil {
 		return Audience{}, err
@@ -123,7 +123,7 @@ func (s *audienceSearch) appendReadable(sources []secretAt) ([]secretAt, error) 
 		switch p, readable := secret.place(); {
 		case !readable || !isSearched(secret.mount):
 		case slices.ContainsFunc(sources, func(x secretAt) bool { return x.record() == secret.record() }):
-		case s.MayRead(p) != nil:
+		case !s.maySearch(p):
 			s.gaps.lines = append(s.gaps.lines, gapUnreadable)
 		case strings.HasPrefix(secret.name, team+"/"):
 			near = append(near, secret)
@@ -167,6 +167,10 @@ func (s *audienceSearch) hasMatch(secret secretAt) (found bool, err error) {
 		fields, err := s.FieldsOf(secret.mount, secret.name)
 		return slices.ContainsFunc(fields, matches), err
 	}
+	skim := s.skim(secret, s.Sieve)
+	if skim.Intact && !skim.Found {
+		return false, nil
+	}
 	retained, err := s.Versions(reference.Place{Mount: secret.mountPath, Path: secret.name})
 	if err != nil {
 		return false, err
@@ -174,6 +178,9 @@ func (s *audienceSearch) hasMatch(secret secretAt) (found bool, err error) {
 	opened := s.openable(secret, retained)
 	if len(opened) < int(s.Tx.View.Index(secret.record()).Version) {
 		s.gaps.add(gapGone, secret)
+	}
+	if !skim.Found {
+		return false, nil
 	}
 	for _, v := range slices.Backward(opened) {
 		fields, err := guard.Bookkeeping.Readers(secret.mount.Engine.Credentials).FieldsAt(s.callAbout(secret), v.Version)

@@ -38,13 +38,14 @@ type Readers struct {
 	Fields        func(*engine.Call) ([]engine.Field, error)
 	FieldsAt      func(call *engine.Call, version uint32) ([]engine.Field, error)
 	Versions      func(*engine.Call) iter.Seq2[[]engine.Field, error]
+	Skim          func(call *engine.Call, earlier bool, test func(text []byte) bool) (engine.Skim, error)
 	Value, Hidden func(call *engine.Call, version uint32) (*conclavev1.Value, error)
 	Pending       func(*engine.Call) (*conclavev1.Value, error)
 }
 
 // Readers returns the functions that open an engine's values without a decision.
 func (*Exemption) Readers(c *engine.Credentials) Readers {
-	r := Readers{Held: c.OpenStored, Fields: c.OpenFields, FieldsAt: c.OpenFieldsAt, Versions: c.OpenVersions}
+	r := Readers{Held: c.OpenStored, Fields: c.OpenFields, FieldsAt: c.OpenFieldsAt, Versions: c.OpenVersions, Skim: c.OpenSkim}
 	if v := c.Values; v != nil {
 		r.Value, r.Hidden, r.Pending = v.OpenValue, v.OpenHidden, v.OpenPending
 	}

@@ -58,6 +58,34 @@ func SecretFields(c conclavev1.Class, v Value, public Public) []engine.Field {
 	return fields
 }
 
+// HasText reports whether a test accepts one of the texts that SecretFields examines.
+func HasText(c conclavev1.Class, v Value, test func(text []byte) bool) bool {
+	if !v.Object {
+		return test(bytes.TrimSpace(v.Data))
+	}
+	for f := range object.Fields(v.Data) {
+		if m := (Member{data: f.Value}); m.hasText(c != conclavev1.Class_CLASS_VARIABLES, test) {
+			return true
+		}
+	}
+	return false
+}
+
+func (m Member) hasText(nested bool, test func(text []byte) bool) bool {
+	switch {
+	case nested && m.data[0] == '{':
+		return HasText(conclavev1.Class_CLASS_UNSPECIFIED, Value{Object: true, Data: m.data}, test)
+	case nested && m.data[0] == '[':
+		for item := range object.Items(m.data) {
+			if (Member{data: item}).hasText(true, test) {
+				return true
+			}
+		}
+		return false
+	}
+	return test(m.Text())
+}
+
 // Member is a field that has not been examined yet, so that a write can skip unchanged fields.
 type Member struct {
 	name []byte
