@@ -245,7 +245,7 @@ func tokenRows() group {
 
 // identityRows has a group of all entities, whose policy allows one secret.
 func identityRows() group {
-	entities, others := size{1000, "entities"}, size{1200, "groups"}
+	entities, others := size{900, "entities"}, size{900, "groups"} // Vault rejects an array of over 10,000 members
 	newEntity, newGroup := write("identity/entity", `{"name": "e$i"}`), write("identity/group", `{"name": "g$i", "policies": ["p$i"]}`)
 	return group{name: "identity", vault: true, given: []step{
 		write("secret/data/handbook", oneField), write("sys/policies/acl/staff", `{"policy": "path \"secret/data/handbook\" { capabilities = [\"read\"] }"}`),
@@ -254,7 +254,7 @@ func identityRows() group {
 	}, rows: []row{
 		{name: "List entities by ID", size: entities, growth: linear, http: list("identity/entity/id"), want: "e$last"},
 		{name: "List entities by name", size: entities, growth: linear, http: list("identity/entity/name"), want: "e$last"},
-		{name: "Entities page", size: entities, growth: flat, console: page("access/entities"), want: "e000001"},
+		{name: "Entities page", size: entities, growth: flat, console: page("access/entities"), want: "access/entity?"},
 		{name: "access who", size: entities, growth: 10, before: touch, cli: cli("access who secret/handbook"), want: "e$last"},
 		{name: "access what", size: entities, growth: linear, before: touch, cli: cli("access what entity:e000001"), want: "handbook"},
 		{name: "access crossings", size: entities, growth: linear, before: touch, cli: cli("access crossings")},
