@@ -119,6 +119,14 @@ func setField(in proto.Message, f protoreflect.FieldDescriptor, value json.RawMe
 		}
 		return fill(in.ProtoReflect().Mutable(f).Message().Interface(), inner, total)
 	}
+	if setLiteral(in.ProtoReflect(), f, value) {
+		return nil
+	}
+	return setConverted(in, f, value, total)
+}
+
+// setConverted takes a value in any of its loose forms.
+func setConverted(in proto.Message, f protoreflect.FieldDescriptor, value json.RawMessage, total *expansion) error {
 	value, err := strict(f, value)
 	if err == nil {
 		err = total.add(value)
