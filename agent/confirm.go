@@ -108,6 +108,7 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 	for replaced := f.cluster.WatchIdentity(); ctx.Err() == nil; {
 		select {
 		case next := <-f.statuses:
+			next = f.awaitOpens(ctx, next, last)
 			isKnown := next.equal(last) || failures == 0 && next.beginsTurn(last)
 			last = next
 			if isKnown {
@@ -164,6 +165,34 @@ func (f *feed) confirm(ctx context.Context, instance *client.Instance) {
 	if err != nil {
 		f.log("failed to sign off, so the next rotations of the program's secrets wait for the whole grace period: %v", err)
 	}
+}
+
+// awaitOpens returns the status to report. Most programs open a changed file within a moment, and
+// one report then says so, in place of two. Meanwhile the earlier confirmation stays, which keeps
+// the old value valid, as an unread file does.
+func (f *feed) awaitOpens(ctx context.Context, next, last status) status {
+	if last.uses == nil || last.hasUnread() {
+		return next
+	}
+	for limit := time.After(turn.HoldTime() / 10); next.hasUnread() && (next.program == nil || next.program.State == turn.Updating); {
+		select {
+		case next = <-f.statuses:
+		case <-limit:
+			return next
+		case <-ctx.Done():
+			return next
+		}
+	}
+	return next
+}
+
+func (s status) hasUnread() bool {
+	for _, u := range s.uses {
+		if u.unread {
+			return true
+		}
+	}
+	return false
 }
 
 // interval is the pause after which a status is sent again. That renews a turn.
