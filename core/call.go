@@ -77,6 +77,8 @@ type attempt struct {
 	replayed bool
 	// subjects is room for those of the current operation.
 	subjects [1]mount.Subject
+	// holder keeps the result of responseOwner for a certificate.
+	holder string
 	// keyTaken is set if a caller with another proof has used the idempotency key first.
 	keyTaken bool
 	// networks are the CIDR restrictions that a login has passed, as in AnswerRecord.

@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -226,16 +225,16 @@ func fromPeer(w *peerv1.Call) (*Request, error) {
 		Ops:      make([]Op, len(w.Ops)), forwarded: true, charged: w.Charged, MFA: w.Mfa,
 	}
 	if len(w.Certificate) > 0 {
-		cert, err := x509.ParseCertificate(w.Certificate)
+		cert, err := forwardedCertificate(w.Certificate)
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "cannot parse a forwarded certificate")
+			return nil, err
 		}
 		r.Certificate = cert
 	}
 	for _, der := range w.Chain {
-		cert, err := x509.ParseCertificate(der)
+		cert, err := forwardedCertificate(der)
 		if err != nil {
-			return nil, fault.Wrap(err, fault.Invalid, "cannot parse a forwarded certificate")
+			return nil, err
 		}
 		r.Chain = append(r.Chain, cert)
 	}

@@ -21,19 +21,24 @@ import (
 // storedResponsePath returns the record of the response for retries. Anonymous callers have one
 // too, because a login may use a secret ID or a passcode only once.
 func (c *call) storedResponsePath(a *attempt) string {
-	id := "anonymous"
+	if a.keyTaken { // the result is longer than any key that a client can choose
+		return responsePath(c.responseOwner(a), c.request.IdempotencyKey+hex.EncodeToString(c.proof()))
+	}
+	return responsePath(c.responseOwner(a), c.request.IdempotencyKey)
+}
+
+// responseOwner names the directory of the caller's stored responses.
+func (c *call) responseOwner(a *attempt) string {
 	switch {
 	case c.identity == nil:
-	case c.identity.Kind == "certificate" && c.request.held.requester == nil: // it may have been renewed since the first attempt, for the same name, role and policies
-		holder := sha256.Sum256(fmt.Appendf(nil, "%v %q", c.request.Certificate.URIs, c.identity.Policies))
-		id = hex.EncodeToString(holder[:16])
-	default:
-		id = c.identity.ID
+		return "anonymous"
+	case c.identity.Kind != "certificate" || c.request.held.requester != nil:
+		return c.identity.ID
+	case a.holder == "": // a certificate may have been renewed since the first attempt, for the same name, role and policies
+		sum := sha256.Sum256(fmt.Appendf(nil, "%v %q", c.request.Certificate.URIs, c.identity.Policies))
+		a.holder = hex.EncodeToString(sum[:16])
 	}
-	if a.keyTaken { // the result is longer than any key that a client can choose
-		return responsePath(id, c.request.IdempotencyKey+hex.EncodeToString(c.proof()))
-	}
-	return responsePath(id, c.request.IdempotencyKey)
+	return a.holder
 }
 
 // replayResponse fills the attempt with the stored response to an earlier request with the same

@@ -57,14 +57,21 @@ func nextResponsePrefix(v *state.View, previous string) string {
 
 // oldestResponses returns the unexpired responses of one identity that exceed the limit.
 func oldestResponses(v *state.View, prefix string, now time.Time) (paths []string) {
-	revisions := map[string]uint64{}
+	type response struct {
+		path     string
+		revision uint64
+	}
+	all := make([]response, 0, v.Count(prefix))
 	for path, index := range v.Scan(prefix, "") {
 		if index.Expires > now.Unix() {
-			paths, revisions[path] = append(paths, path), v.RevisionOf(path)
+			all = append(all, response{path, v.RevisionOf(path)})
 		}
 	}
-	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(revisions[a], revisions[b]) })
-	return paths[:max(len(paths)-maxResponses, 0)]
+	slices.SortFunc(all, func(a, b response) int { return cmp.Compare(a.revision, b.revision) })
+	for _, r := range all[:max(len(all)-maxResponses, 0)] {
+		paths = append(paths, r.path)
+	}
+	return paths
 }
 
 // encodeResults encodes results.

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/stack"
 )
 
 // Options make a server render the errors of its services. A panic is one failed call.
@@ -46,6 +47,7 @@ func Register(s *grpc.Server, d grpc.ServiceDesc, service any) {
 	for i := range d.Methods {
 		handle := d.Methods[i].Handler
 		d.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
+			stack.Grow()
 			return handle(srv, ctx, func(in any) error { return Of(check(in, decode(in))) }, i)
 		}
 	}

@@ -43,8 +43,8 @@ func (s *Store) Holder(cert *x509.Certificate, now time.Time) (string, error) {
 	if record, ok := s.holders.Get(cert, trusted.Revision); ok {
 		return record, nil
 	}
-	// TLS has only proved that the client has the key. What members forward is another value each
-	// time, but the same bytes.
+	// TLS has only proved that the client has the key. Each connection has another value with the
+	// same bytes.
 	fingerprint := sha256.Sum256(cert.Raw)
 	subject, known := s.issued.Get(fingerprint, trusted.Revision)
 	if !known {
