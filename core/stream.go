@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/stack"
 )
 
 // This file has what watches and subscriptions share. See docs/internals/design/streams.md.
@@ -33,6 +34,20 @@ func (c *Core) onNewest(ctx context.Context, f func(root *state.View, now time.T
 		return err
 	}
 	return f(root, now)
+}
+
+// onLocal is onNewest with the node's state as it is. Nothing may be granted on it.
+func (c *Core) onLocal(f func(root *state.View, now time.Time) error) error {
+	_, done, err := c.use()
+	if err != nil {
+		return err
+	}
+	defer done()
+	root, err := c.servable(c.cfg.FSM.State())
+	if err != nil {
+		return err
+	}
+	return f(root, c.node.Now())
 }
 
 func (c *Core) streamBarrier(ctx context.Context) (now time.Time, err error) {
@@ -120,6 +135,7 @@ func onOwnStack(f func() error) error {
 				done <- fault.Caught(p)
 			}
 		}()
+		stack.Grow()
 		done <- f()
 	}()
 	return <-done

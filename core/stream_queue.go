@@ -3,9 +3,11 @@ package core
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/stack"
 )
 
 // This file decides in which queue of core/streams a stream or a confirmation waits. It uses the
@@ -27,29 +29,27 @@ func (c *call) throttle(isDenied func(*call, *attempt) bool) func(context.Contex
 	}
 }
 
-func (c *call) isRevoked(ctx context.Context, d *state.Dependencies, isDenied func(*call, *attempt) bool) bool {
-	defer func() { _ = recover() }() // the stream's own evaluation reports it
-	_, done, err := c.core.use()
-	if err != nil {
-		return false
-	}
-	defer done()
-	root, err := c.core.servable(c.core.cfg.FSM.State())
-	if err != nil {
-		return false
-	}
-	now := c.core.node.Now()
-	root = d.Track(root, now)
-	in, err := state.Within(root, c.request.Namespace)
-	if err != nil {
-		return true
-	}
-	a := &attempt{call: c, tx: in.View().Begin(false), now: now}
-	if c.identity, a.from, err = c.authenticate(ctx, in, a.now); err != nil {
-		return !c.notePending(err)
-	}
-	c.dependOnExpiry(root)
-	return c.namespaceErr != nil || isDenied(c, a)
+func (c *call) isRevoked(ctx context.Context, d *state.Dependencies, isDenied func(*call, *attempt) bool) (revoked bool) {
+	// The stream's own evaluation reports panics and errors.
+	defer func() { _ = recover() }()
+	stack.Grow()
+	_ = c.core.onLocal(func(root *state.View, now time.Time) error {
+		root = d.Track(root, now)
+		in, err := state.Within(root, c.request.Namespace)
+		if err != nil {
+			revoked = true
+			return nil
+		}
+		a := &attempt{call: c, tx: in.View().Begin(false), now: now}
+		if c.identity, a.from, err = c.authenticate(ctx, in, a.now); err != nil {
+			revoked = !c.notePending(err)
+			return nil
+		}
+		c.dependOnExpiry(root)
+		revoked = c.namespaceErr != nil || isDenied(c, a)
+		return nil
+	})
+	return revoked
 }
 
 // queueConfirmation makes a program's confirmation wait for the deliveries to other programs.

@@ -54,8 +54,11 @@ type subscription struct {
 	place, share streams.Claim
 	// audited is set once the stream has caused an audit record.
 	started, audited bool
-	// notice is the last one that was sent.
-	notice *conclavev1.RolloutNotice
+	// notice is the last one that was sent. Only the subscription of an instance has one, and uses
+	// noticeWaiter and the paths of the last round.
+	notice       *conclavev1.RolloutNotice
+	noticeWaiter *state.Waiter
+	paths        map[string]string
 }
 
 type subscribedKey struct {
@@ -77,12 +80,13 @@ func (c *Core) Subscribe(ctx context.Context, r *Request, in *conclavev1.Subscri
 	if c.stalled() {
 		return cluster.ErrStalled
 	}
-	s := &subscription{call: call{core: c, request: r, began: time.Now()}, waiter: c.feed.NewWaiter()}
+	s := &subscription{call: call{core: c, request: r, began: time.Now()}, waiter: c.feed.NewWaiter(), noticeWaiter: c.feed.NewWaiter()}
 	s.send = func(u Updates) error {
 		s.slot.free()
 		return send(u)
 	}
 	defer s.waiter.Close()
+	defer s.noticeWaiter.Close()
 	defer c.streams.Release(&s.place)
 	defer c.streams.Release(&s.share)
 	err := s.slot.run(ctx, c.streams.ThrottleStart, func(ctx context.Context) error { return s.start(ctx, in) })
@@ -91,6 +95,10 @@ func (c *Core) Subscribe(ctx context.Context, r *Request, in *conclavev1.Subscri
 		case <-ctx.Done():
 			return nil
 		case err = <-s.waiter.Woken():
+		case err = <-s.noticeWaiter.Woken():
+			if err == nil && len(s.waiter.Woken()) == 0 && s.keepsNotice(ctx) {
+				continue
+			}
 		}
 		if err == nil {
 			err = s.slot.run(ctx, s.call.throttle(s.isDenied), s.refresh)
@@ -141,14 +149,15 @@ type round struct {
 	unchecked    []*subscribed
 	unread       []*candidate
 	unsent       []Update
-	// paths has the API paths of the readable secrets, by the paths of their records.
-	paths      map[string]string
-	nextNotice *conclavev1.RolloutNotice
+	// nextPaths has the API paths of the readable secrets, by the paths of their records.
+	nextPaths          map[string]string
+	nextNotice         *conclavev1.RolloutNotice
+	noticeDependencies state.Dependencies
 }
 
 // refresh authorizes all secrets, and sends those that the client lacks.
 func (s *subscription) refresh(ctx context.Context) error {
-	r := &round{subscription: s, seen: map[*subscribed]bool{}, paths: map[string]string{}, unchecked: slices.Clone(s.wanted)}
+	r := &round{subscription: s, seen: map[*subscribed]bool{}, nextPaths: map[string]string{}, unchecked: slices.Clone(s.wanted)}
 	for _, x := range s.wanted {
 		r.seen[x] = true
 	}
@@ -165,6 +174,10 @@ func (s *subscription) refresh(ctx context.Context) error {
 	}
 	maps.DeleteFunc(s.secrets, func(_ subscribedKey, x *subscribed) bool { return !r.seen[x] })
 	s.waiter.Sleep(&r.dependencies)
+	if s.call.request.Instance != "" {
+		s.paths = r.nextPaths
+		s.noticeWaiter.Sleep(&r.noticeDependencies)
+	}
 	if s.started && r.unsent == nil && proto.Equal(s.notice, r.nextNotice) {
 		return nil
 	}
@@ -192,7 +205,7 @@ func (r *round) checkAll(ctx context.Context, a *attempt, in *state.Chain) error
 		}
 	}
 	var err error
-	if r.nextNotice, err = r.call.core.readers.Notice(a.tx.View, r.call.identity, r.call.request.Instance, r.paths); err != nil {
+	if r.nextNotice, err = r.noticeIn(a.tx.View, a.now, &r.noticeDependencies, r.nextPaths); err != nil {
 		return err
 	}
 	return registry.Take(&r.share, who, streams.Secrets, max(len(r.seen), r.requestSize/bytesPerSecret))

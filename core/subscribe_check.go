@@ -54,7 +54,7 @@ func (r *round) check(ctx context.Context, shared *attempt, in *state.Chain, x *
 		return err
 	}
 	if c.record != "" {
-		r.paths[c.record] = c.op.Path
+		r.nextPaths[c.record] = c.op.Path
 	}
 	x.denied = fault.Is(err, fault.Denied)
 	current := err == nil && bytes.Equal(c.tag, x.Tag)

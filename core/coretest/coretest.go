@@ -58,7 +58,14 @@ func (n *Node) Propose(_ context.Context, txn fsm.Txn) (fsm.Verdict, error) {
 }
 
 func (n *Node) View(context.Context) (*fsm.State, time.Time, error) {
-	return n.FSM.State(), n.Now(), nil
+	return n.Committed(), n.Now(), nil
+}
+
+// Committed waits for an entry that is being applied, as a read barrier does.
+func (n *Node) Committed() *fsm.State {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.FSM.State()
 }
 
 func (n *Node) StaleView() (*fsm.State, time.Time, time.Duration, error) {

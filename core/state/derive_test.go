@@ -420,3 +420,31 @@ func TestWaiterSeesAChangeDuringItsDecision(t *testing.T) {
 		}
 	}
 }
+
+// Under load, every slot has a recent change. A stream was then authorized again after each pass.
+func TestWaiterKnowsTheChangesOfItsTopics(t *testing.T) {
+	const mine, sameSlot, another topic = 1, 1 + changeSlots, 1 + 2*changeSlots
+	for name, c := range map[string]struct {
+		changes batch
+		woken   int
+	}{
+		"its record":     {batch{records: []topic{mine, sameSlot, another}}, 1},
+		"a broad change": {batch{broad: []topic{mine}}, 1},
+		"only the slot":  {batch{records: []topic{sameSlot, another}}, 0},
+	} {
+		var f Feed
+		w := f.NewWaiter()
+		sleep := func(since uint64) {
+			w.Sleep(&Dependencies{topics: []topic{everything, mine}, since: engine.Revision{Index: since}})
+		}
+		sleep(0)
+		f.add(1, &batch{records: []topic{mine}})
+		f.add(2, &c.changes) // during a decision on the first state
+		if sleep(1); len(w.Woken()) != c.woken {
+			t.Errorf("%s: woken %d times, want %d", name, len(w.Woken()), c.woken)
+		}
+		if sleep(2); len(w.Woken()) != 0 {
+			t.Errorf("%s: a change that the decision has seen wakes the waiter", name)
+		}
+	}
+}

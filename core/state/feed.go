@@ -62,6 +62,7 @@ func (f *Feed) reset(epoch, revision uint64) {
 	defer f.mu.Unlock()
 	clear(f.changes[:])
 	for w := range f.noteChange(everything, revision) {
+		w.changed = revision
 		w.signal(nil)
 	}
 	f.epoch, f.floor, f.head, f.events = epoch, revision, revision, nil
@@ -83,12 +84,13 @@ func (f *Feed) add(head uint64, b *batch) {
 	defer f.mu.Unlock()
 	for _, t := range b.records {
 		for w := range f.noteChange(t, head) {
+			w.changed = head
 			w.signal(nil)
 		}
 	}
 	for _, t := range b.broad {
 		for w := range f.noteChange(t, head) {
-			w.until = time.Time{}
+			w.changed, w.until = head, time.Time{}
 		}
 	}
 	f.head = head

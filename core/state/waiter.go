@@ -16,11 +16,14 @@ type Waiter struct {
 	topics []topic
 	until  time.Time
 	asleep bool
+	// changed is the last revision at which one of the topics may have changed.
+	changed uint64
 	// unchanged is what Unchanged returns once the waiter was woken.
 	unchanged engine.Revision
 }
 
-// lastChange is a slot in the table that tells what has changed while a decision was being made.
+// lastChange is a slot in the table that tells what has changed while a decision was being made. It
+// errs toward a change, and often so under load, so a waiter needs it only for its new topics.
 type lastChange struct {
 	topic    topic
 	revision uint64
@@ -36,7 +39,8 @@ func (f *Feed) NewWaiter() *Waiter { return &Waiter{feed: f, wake: make(chan err
 // Woken receives once after each Sleep. The error is that of Feed.Interrupt.
 func (w *Waiter) Woken() <-chan error { return w.wake }
 
-// Sleep replaces the waiter's dependencies. It wakes the waiter if one has already changed.
+// Sleep replaces the waiter's dependencies, and drops a wake-up that was not received. It wakes the
+// waiter if a dependency has already changed.
 func (w *Waiter) Sleep(d *Dependencies) {
 	slices.Sort(d.topics)
 	f, topics := w.feed, slices.Compact(d.topics)
@@ -45,8 +49,12 @@ func (w *Waiter) Sleep(d *Dependencies) {
 	if !slices.Equal(topics, w.topics) {
 		w.index(slices.Clone(topics))
 	}
+	select {
+	case <-w.wake:
+	default:
+	}
 	w.asleep, w.until = true, d.until
-	if f.hasChanged(d.since, topics) {
+	if d.since.Epoch != f.epoch || w.changed > d.since.Index {
 		w.signal(nil)
 		w.unchanged = d.since
 	}
@@ -62,6 +70,14 @@ func (w *Waiter) Unchanged() engine.Revision {
 	return w.unchanged
 }
 
+// Changed returns the last revision at which a dependency may have changed. A waiter is woken just
+// before that state is published.
+func (w *Waiter) Changed() uint64 {
+	w.feed.mu.Lock()
+	defer w.feed.mu.Unlock()
+	return w.changed
+}
+
 // Close removes the waiter from the feed.
 func (w *Waiter) Close() {
 	w.feed.mu.Lock()
@@ -71,6 +87,11 @@ func (w *Waiter) Close() {
 
 func (w *Waiter) index(topics []topic) {
 	f := w.feed
+	for _, t := range topics {
+		if _, isKnown := slices.BinarySearch(w.topics, t); !isKnown {
+			w.changed = max(w.changed, f.changedAt(t))
+		}
+	}
 	for _, t := range w.topics {
 		if delete(f.waiters[t], w); len(f.waiters[t]) == 0 {
 			delete(f.waiters, t)
@@ -98,11 +119,8 @@ func (w *Waiter) signal(err error) {
 func (f *Feed) IsCurrent(d *Dependencies, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return now.Before(d.until) && !f.hasChanged(d.since, d.topics)
-}
-
-func (f *Feed) hasChanged(since engine.Revision, topics []topic) bool {
-	return since.Epoch != f.epoch || slices.ContainsFunc(topics, func(t topic) bool { return f.changedAt(t) > since.Index })
+	hasChanged := func(t topic) bool { return f.changedAt(t) > d.since.Index }
+	return now.Before(d.until) && d.since.Epoch == f.epoch && !slices.ContainsFunc(d.topics, hasChanged)
 }
 
 func (f *Feed) changedAt(t topic) uint64 {

@@ -70,11 +70,10 @@ func (r *Registry) Throttle(ctx context.Context, isRevoked func() bool) (release
 // ThrottleConfirmation waits until the streams that are queued now have started to work, and then
 // for a slot of its own. Each confirmation is a Raft write, which would delay their deliveries.
 func (r *Registry) ThrottleConfirmation(ctx context.Context) (release func(), err error) {
-	pass, err := r.await(ctx, r.workers)
-	if err != nil {
+	if err := r.take(ctx, r.workers); err != nil {
 		return nil, err
 	}
-	pass()
+	<-r.workers
 	return r.await(ctx, r.confirmers)
 }
 
@@ -87,14 +86,21 @@ func (r *Registry) ThrottleStart(ctx context.Context) (release func(), err error
 }
 
 func (r *Registry) await(ctx context.Context, slots chan struct{}) (release func(), err error) {
+	if err := r.take(ctx, slots); err != nil {
+		return nil, err
+	}
+	return hold(slots), nil
+}
+
+func (r *Registry) take(ctx context.Context, slots chan struct{}) error {
 	i := r.interruption.Load()
 	select {
 	case slots <- struct{}{}:
-		return hold(slots), nil
+		return nil
 	case <-i.done:
-		return nil, i.err
+		return i.err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
 }
 

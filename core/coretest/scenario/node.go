@@ -120,7 +120,7 @@ func (n *Node) View(context.Context) (*fsm.State, time.Time, error) {
 	if n.Elected { // or calls at the same time would race for nothing
 		n.Elected = false
 	}
-	return n.FSM.State(), n.Now(), nil
+	return n.Committed(), n.Now(), nil
 }
 
 func (n *Node) Now() time.Time {

@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/impact"
+	"github.com/conclave-secrets/conclave/internal/turn"
 )
 
 // Prefix is where the readers of a namespace are, by the prefix of the mount and the path of the
@@ -146,6 +147,7 @@ type Store struct {
 	full     func() bool
 	seen     memory
 	programs programCache
+	rollouts state.Cache[state.Key, rolloutStamp, turn.Record]
 	// writing makes the leader write one piece after the other.
 	writing sync.Mutex
 	// handing holds a value while this node hands over.
@@ -172,7 +174,7 @@ func (s *Store) Domain() domain.Domain {
 		Tidy:          []domain.Search{{Job: "readers", Every: time.Minute, Find: orphans, WhileHeld: true}},
 		JobsWhileHeld: []cluster.Job{{Name: "instances", Run: s.archiveInstances}},
 		Metrics:       s,
-		Keep:          func(open func(string) bool) { s.seen.keep(open); s.programs.clear() },
+		Keep:          func(open func(string) bool) { s.seen.keep(open); s.programs.clear(); s.rollouts.Keep(open) },
 		Answer:        s.answer,
 	}
 }

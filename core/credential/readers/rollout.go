@@ -6,6 +6,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	peerv1 "github.com/conclave-secrets/conclave/api/peer/v1"
 	"github.com/conclave-secrets/conclave/core/access"
@@ -39,11 +42,11 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 		return nil, nil
 	}
 	caller.Who = describe(v, who, netip.Addr{})
-	in, err := loadInstance(v.Begin(false), keyOf(caller))
+	in, err := loadTurn(v, keyOf(caller))
 	if err != nil {
 		return nil, err
 	}
-	r, err := Rollout(v.Begin(false), app)
+	r, err := s.sharedRollout(v, app)
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +83,52 @@ func (s *Store) Notice(v *state.View, who *access.Caller, instanceID string, sec
 		}
 	}
 	return n, nil
+}
+
+// The fields of an InstanceRecord that a notice needs.
+const programField, grantField = 4, 7
+
+// loadTurn decodes only the report and the grant of an instance, because each of its reports makes
+// its subscription look at them. The grant's time is not corrected as in loadInstance.
+func loadTurn(v *state.View, key string) (*peerv1.InstanceRecord, error) {
+	in := new(peerv1.InstanceRecord)
+	r, _, err := v.Get(InstancesPrefix + key)
+	if r == nil {
+		return in, err
+	}
+	for rest := r.Value; len(rest) > 0 && err == nil; {
+		number, _, size := protowire.ConsumeField(rest)
+		if size < 0 {
+			return nil, protowire.ParseError(size)
+		}
+		if number == programField || number == grantField {
+			err = proto.UnmarshalOptions{Merge: true}.Unmarshal(rest[:size], in)
+		}
+		rest = rest[size:]
+	}
+	return in, err
+}
+
+// rolloutStamp identifies the result of Rollout.
+type rolloutStamp struct {
+	epoch, revision uint64
+	older           int64
+}
+
+// sharedRollout is Rollout, decoded once for all subscriptions of an app. The caller may change the
+// holds, and append stops.
+func (s *Store) sharedRollout(v *state.View, app string) (r turn.Record, err error) {
+	tx, path := v.Begin(false), RolloutsPrefix+app
+	stamp := rolloutStamp{v.Revision().Epoch, v.RevisionOf(path), tx.Older(path)}
+	r, isCached := s.rollouts.Get(v.Key(path), stamp)
+	if !isCached {
+		if r, err = Rollout(tx, app); err != nil {
+			return r, err
+		}
+		s.rollouts.Put(v.Key(path), stamp, r)
+	}
+	r.Holds, r.Stops = slices.Clone(r.Holds), slices.Clip(r.Stops)
+	return r, nil
 }
 
 // prepareForStart adds to the record of an app what the leader's job does not, or not in time, if
