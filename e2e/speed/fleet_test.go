@@ -42,7 +42,7 @@ func TestFleet(t *testing.T) {
 
 	now.start(largeFleet, false)
 	<-time.After(settleTime)
-	idle := idleShares(now, empty)
+	idle := idleShares(t, now.Cluster, empty.Cluster)
 	memory, connections := now.memory()-baseline, now.metric(`conclave_connections\{port="api"\}`)
 	now.Profile(t, "fleet-idle", func() {})
 	writes := inTurns(t, 4, 1500*time.Millisecond, now.unrelatedWrites(), empty.unrelatedWrites())
@@ -63,7 +63,7 @@ func (f *fleet) measureSmallFleet() {
 	baseline := f.memory()
 	f.start(smallFleet, true)
 	<-time.After(settleTime)
-	idle := idleShares(f)[0]
+	idle := idleShares(f.t, f.Cluster)[0]
 	added := f.memory() - baseline
 
 	f.restart()
@@ -81,11 +81,11 @@ func (f *fleet) measureSmallFleet() {
 }
 
 // idleShares returns the share of a core that each cluster uses in one window.
-func idleShares(fleets ...*fleet) []float64 {
-	shares := make([]float64, len(fleets))
+func idleShares(t *testing.T, clusters ...*harness.Cluster) []float64 {
+	shares := make([]float64, len(clusters))
 	add := func(sign float64) {
-		for i, f := range fleets {
-			cpu, _ := scheduled(f.t, f.Cluster)
+		for i, c := range clusters {
+			cpu, _ := scheduled(t, c)
 			shares[i] += sign * cpu.Seconds() / fleetWindow.Seconds()
 		}
 	}

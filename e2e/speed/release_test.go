@@ -68,49 +68,75 @@ func buildPrograms(t *testing.T) string {
 	return binary
 }
 
-// changeCost has the medians of three changes.
+// changeCost has the sums of a fleet's turns.
 type changeCost struct {
-	// seconds and cpu last until all programs have the value, and totalCPU includes the
-	// confirmations.
-	seconds, cpu, totalCPU float64
-	memory                 float64
+	// delivery lasts until all programs have the value, and busy until they have also reported.
+	delivery, busy, busyCPU time.Duration
+	// idle is the time of the other fleet's turns.
+	idle, idleCPU   time.Duration
+	reports, memory float64
 }
 
-func (f *fleet) measureChanges() changeCost {
-	f.start(largeFleet, false)
-	<-time.After(settleTime)
-	var seconds, cpu, totalCPU, memory []float64
-	for range 3 {
-		before, _ := scheduled(f.t, f.Cluster)
-		took := f.change()
-		delivered, _ := scheduled(f.t, f.Cluster)
-		most := f.memory()
-		<-time.After(settleTime)
-		confirmed, _ := scheduled(f.t, f.Cluster)
-		seconds, memory = append(seconds, took.Seconds()), append(memory, max(most, f.memory()))
-		cpu, totalCPU = append(cpu, (delivered-before).Seconds()), append(totalCPU, (confirmed-before).Seconds())
+// netCPU is without what the nodes would have used anyway, mostly for keepalives.
+func (c changeCost) netCPU() float64 {
+	return c.busyCPU.Seconds() - c.busy.Seconds()*c.idleCPU.Seconds()/c.idle.Seconds()
+}
+
+// awaitReports returns the number of writes so far, once the programs have stopped reporting.
+func (f *fleet) awaitReports() (writes float64) {
+	<-time.After(settleTime - time.Second)
+	for before := -1.0; writes != before; <-time.After(time.Second) {
+		before, writes = writes, f.writes()
 	}
-	f.stop()
-	f.kill()
-	return changeCost{load.Median(seconds), load.Median(cpu), load.Median(totalCPU), load.Median(memory)}
+	return writes
 }
 
-// Two cores cannot serve both fleets at once.
-func TestChangeAgainstTheRelease(t *testing.T) {
-	testsize.Bench(t)
-	current, released := buildPrograms(t), harness.Program(t, harness.NewestRelease, programsSource)
-	now := newFleet(t, harness.Profiled(), smallFleet)
-	now.binary = current
-	ours := now.measureChanges()
-	before := newFleet(t, newestRelease, smallFleet)
-	before.binary = released
-	theirs := before.measureChanges()
+func (f *fleet) writes() float64 {
+	return f.metric(`conclave_request_duration_seconds_count\{.*"write".*\}`)
+}
+
+// changeInTurns changes the secrets of two fleets alternately.
+func changeInTurns(t *testing.T, rounds int, fleets [2]*fleet) (costs [2]changeCost) {
+	cpuOf := func(i int) time.Duration { cpu, _ := scheduled(t, fleets[i].Cluster); return cpu }
+	fleets[1].awaitReports()
+	for turn := range 2 * rounds {
+		i, other := turn%2, 1-turn%2
+		f, c := fleets[i], &costs[i]
+		writes, own, others, began := f.writes(), cpuOf(i), cpuOf(other), time.Now()
+		c.delivery += f.change()
+		c.memory = max(c.memory, f.memory())
+		c.reports += f.awaitReports() - writes
+		c.busy, c.busyCPU = c.busy+time.Since(began), c.busyCPU+cpuOf(i)-own
+		costs[other].idle, costs[other].idleCPU = costs[other].idle+time.Since(began), costs[other].idleCPU+cpuOf(other)-others
+		c.memory = max(c.memory, f.memory())
+	}
+	return costs
+}
+
+func reportChanges(t *testing.T, rounds, programs int, ours, theirs changeCost) {
 	ratio := func(name, unit string, a, b float64) string {
 		return fmt.Sprintf("%s %.2f (%.1f %s against %.1f %[4]s)", name, a/b, a, unit, b)
 	}
-	harness.Figure(t, "5,000 agents without turns get a changed secret, and then those of the newest release; medians of three changes, sums of three nodes; memory is the higher of that after the deliveries and 12 s later",
-		"time and memory at most 1", "%s", strings.Join([]string{
-			ratio("time until all have the value", "s", ours.seconds, theirs.seconds), ratio("CPU until then", "s", ours.cpu, theirs.cpu),
-			ratio("CPU with the confirmations", "s", ours.totalCPU, theirs.totalCPU), ratio("memory", "MiB", ours.memory, theirs.memory),
+	n := float64(rounds)
+	harness.Figure(t, fmt.Sprintf("two fleets of %d agents without turns get a changed secret alternately; means of %d changes each, sums of three nodes; a fleet's idle CPU is that during the other's turns", programs, rounds),
+		"CPU at most 0.5, time and memory at most 1", "against the newest release: %s", strings.Join([]string{
+			ratio("CPU with the reports", "s", ours.busyCPU.Seconds()/n, theirs.busyCPU.Seconds()/n), ratio("the same minus idling", "s", ours.netCPU()/n, theirs.netCPU()/n),
+			ratio("time until all have the value", "s", ours.delivery.Seconds()/n, theirs.delivery.Seconds()/n), ratio("most memory", "MiB", ours.memory, theirs.memory),
+			ratio("each program sends", "reports", ours.reports/n/float64(programs), theirs.reports/n/float64(programs)),
 		}, ", "))
+}
+
+// TestChangeAgainstTheRelease follows docs/reference/performance.md#fleets.
+func TestChangeAgainstTheRelease(t *testing.T) {
+	testsize.Bench(t)
+	const rounds = 2
+	now, before := newFleet(t, harness.Profiled(), smallFleet), newFleet(t, newestRelease, smallFleet)
+	now.binary, before.binary = buildPrograms(t), harness.Program(t, harness.NewestRelease, programsSource)
+	// Only the first programs get one of the machine's inotify instances, and notice unread files.
+	for range largeFleet / (programsInAProcess / 2) {
+		now.start(programsInAProcess/2, false)
+		before.start(programsInAProcess/2, false)
+	}
+	costs := changeInTurns(t, rounds, [2]*fleet{now, before})
+	reportChanges(t, rounds, largeFleet, costs[0], costs[1])
 }

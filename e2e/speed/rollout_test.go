@@ -87,5 +87,5 @@ func TestRollout(t *testing.T) {
 // idleShare returns the share of a core that the cluster uses once its programs have settled.
 func (f *fleet) idleShare() float64 {
 	<-time.After(2 * settleTime)
-	return (idleShares(f)[0] + idleShares(f)[0]) / 2
+	return (idleShares(f.t, f.Cluster)[0] + idleShares(f.t, f.Cluster)[0]) / 2
 }

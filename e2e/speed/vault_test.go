@@ -26,11 +26,7 @@ func startVault(t *testing.T) *system {
 }
 
 // changes is a way whose turns include the snapshots and the cleanup that they cause.
-func (s *system) changes(x request, clients int) load.Way {
-	w := s.way(x, clients)
-	w.Rest = 5 * time.Second
-	return w
-}
+func (s *system) changes(x request, clients int) load.Way { return withRest(s.way(x, clients)) }
 
 func snapshotsOf(t *testing.T, n *harness.Node) []string {
 	found, err := filepath.Glob(filepath.Join(n.Dir, "raft", "snapshots", "*"))
