@@ -2,6 +2,7 @@ package kv
 
 import (
 	"hash/maphash"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -154,7 +155,7 @@ func (e *edit) trackFields(v *version, data []byte) error {
 		}
 	}
 	if repeats && slices.ContainsFunc(changed, func(c incoming) bool { return seen[c.hash] == v.created }) {
-		at, err := e.rolledBackTo(v, value)
+		at, err := e.rolledBackTo(v, value, seen)
 		if err != nil {
 			return err
 		}
@@ -171,15 +172,13 @@ func (e *edit) trackFields(v *version, data []byte) error {
 	return nil
 }
 
-// rolledBackTo returns the time for the changed fields of a version that repeats a secret part. If
-// an earlier version had the same fields, that is the oldest time that was replaced since.
-func (e *edit) rolledBackTo(v *version, value class.Value) (int64, error) {
+// rolledBackTo returns the time for the changed fields of a version that repeats a secret part, if
+// an earlier version had the same fields. Their values are those that were seen only at this write.
+func (e *edit) rolledBackTo(v *version, value class.Value, seen sightings) (int64, error) {
 	const whole = conclavev1.Class_CLASS_UNSPECIFIED
 	v.sum = class.Print(whole, value)
-	oldest := v.created
 	for i := len(e.versions) - 1; i >= 0; i-- {
 		earlier := &e.versions[i]
-		oldest = min(oldest, earlier.made-earlier.replaced)
 		if earlier.kind == none || earlier.generation != v.generation || earlier.sum != v.sum && (earlier.sum != 0 || len(e.versions)-i > maxOpened) {
 			continue
 		}
@@ -188,10 +187,38 @@ func (e *edit) rolledBackTo(v *version, value class.Value) (int64, error) {
 			return 0, err
 		}
 		if earlier.sum = class.Print(whole, found); earlier.sum == v.sum && class.Same(whole, value, found) {
-			return oldest, nil
+			returning := maps.Clone(seen)
+			maps.DeleteFunc(returning, func(_ uint64, at int64) bool { return at != v.created })
+			return e.oldestReplaced(i, returning, v.created)
 		}
 	}
 	return v.created, nil
+}
+
+// oldestReplaced returns the oldest time that was replaced together with one of a version's values.
+// It empties values as it finds their replacements. After a version that it cannot examine, any
+// replacement can be theirs.
+func (e *edit) oldestReplaced(from int, values sightings, oldest int64) (int64, error) {
+	examines, public := true, e.publicFields()
+	for i := from; i < len(e.versions) && len(values) > 0; i++ {
+		examines = examines && i+1 < len(e.versions) && i-from < maxOpened && e.versions[i+1].kind != none && e.number(i)+1 == e.number(i+1)
+		before := len(values)
+		if examines {
+			next, err := e.valueAt(i + 1)
+			if err != nil {
+				return 0, err
+			}
+			kept := map[uint64]bool{}
+			for _, m := range next.AppendMembers(nil) {
+				m.Walk(public, func(value []byte, _ bool) { kept[hashOf(value)] = true })
+			}
+			maps.DeleteFunc(values, func(hash uint64, _ int64) bool { return !kept[hash] })
+		}
+		if !examines || len(values) < before {
+			oldest = min(oldest, e.versions[i].made-e.versions[i].replaced)
+		}
+	}
+	return oldest, nil
 }
 
 // oldest returns when the oldest secret field of the newest version changed, in milliseconds.

@@ -37,6 +37,9 @@ func TestSecretIsAsOldAsItsOldestField(t *testing.T) {
 		"public name":    {0, "", []string{`{"database":"redis://:a@one","port":1}`, `{"database":"redis://:a@one","port":2}`}, "11", true},
 		"nested":         {0, "zone", []string{`{"db":[{"host":"1","zone":"z","k":"a"}]}`, `{"db":[{"host":"2","zone":"z","k":"a"}]}`, `{"db":[{"host":"2","zone":"z","k":"b"}]}`}, "113", false},
 		"rollback":       {0, "", []string{`{"k":"a","port":1}`, `{"k":"a","port":2}`, `{"k":"b","port":2}`, `{"k":"a","port":2}`}, "1131", true},
+		"forward again":  {0, "", []string{`{"k":"a"}`, `{"k":"b"}`, `{"k":"a"}`, `{"k":"b"}`}, "1212", false},
+		"forward later":  {password, "", []string{`{"password":"a"}`, `{"password":"b"}`, `{"password":"a"}`, `{"password":"c"}`, `{"password":"b"}`}, "12142", false},
+		"forward set":    {variables, "", []string{`{"KEY":"a"}`, `{"KEY":"b"}`, `{"KEY":"a"}`, `{"KEY":"b"}`}, "1212", false},
 		"field rollback": {password, "", []string{`{"password":"a","pin":"p"}`, `{"password":"b","pin":"p"}`, `{"password":"b","pin":"q"}`, `{"password":"b","pin":"p"}`}, "1121", true},
 		"variables":      {variables, "", []string{`{"KEY":"a","PAY":"p","LOG_LEVEL":"i"}`, `{"KEY":"b","PAY":"p","LOG_LEVEL":"i"}`, `{"KEY":"b","PAY":"q","LOG_LEVEL":"i"}`}, "112", true},
 	} {
