@@ -121,7 +121,7 @@ demo-datacenters: ## run three sites with real delays on this machine, and lose 
 	@cd e2e/sites && CONCLAVE_TEST_LEVEL=soak $(GO) test -tags accept -count=1 -run '^TestDemo$$'
 
 screenshots: ## save every console page in bin/screenshots, and update the image in the manual (Chromium)
-	CONCLAVE_TEST_LEVEL=soak $(GO) test -count=1 -timeout 30m -run '^TestEveryPage$$' ./web -screenshots $(CURDIR)/bin/screenshots
+	CONCLAVE_TEST_LEVEL=soak $(GO) test -count=1 -timeout 30m -run '^Test(EveryPage|LayoutForEachRole)$$' ./web -screenshots $(CURDIR)/bin/screenshots
 	cp bin/screenshots/readme.png docs/get-started/console.png
 
 cover: ## show how much of the code the tests reach

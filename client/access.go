@@ -57,7 +57,7 @@ func (a Access) What(ctx context.Context, identity string) (*conclavev1.AccessWh
 
 // Crossings lists the identities that reach across environments, and the exceptions.
 func (a Access) Crossings(ctx context.Context) (*conclavev1.AccessCrossings, error) {
-	return exchange(ctx, a.cluster, "read", "sys/access/crossings", new(conclavev1.Nothing), new(conclavev1.AccessCrossings))
+	return exchange(ctx, a.cluster, "read", "sys/access/crossings", new(conclavev1.AccessCrossingsRequest), new(conclavev1.AccessCrossings))
 }
 
 // RequestException asks that an identity may reach across environments.

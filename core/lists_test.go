@@ -141,6 +141,8 @@ func fillLists(r *scenario.Incident) map[string]string {
 		} {
 			r.Must(engine.Write, fmt.Sprintf(path, name), &conclavev1.CallRequest{Input: []byte(strings.ReplaceAll(input, "NAME", name))})
 		}
+		r.Op(engine.Write, "sys/policies/acl/deleted-"+name, `{"policy": "path \"a\" { capabilities = [\"read\"] }"}`)
+		r.Op(engine.Delete, "sys/policies/acl/deleted-"+name, "")
 		r.Write("sys/imports/"+name+"/begin", "{}")
 		run := r.Write("sys/imports/b/begin", `{"snapshot_time": 1}`)["run"].(string)
 		r.Write("sys/imports/b/records", `{"run": %q, "records": [{"path": %q}]}`, run, name)

@@ -220,7 +220,7 @@ func TestCrossingsAndExceptions(t *testing.T) {
 	check := func(want string) {
 		t.Helper()
 		got := ""
-		for _, c := range s.Must(engine.Read, "sys/access/crossings", new(conclavev1.Nothing)).(*conclavev1.AccessCrossings).Crossings {
+		for _, c := range s.Must(engine.Read, "sys/access/crossings", new(conclavev1.AccessCrossingsRequest)).(*conclavev1.AccessCrossings).Crossings {
 			if !c.Administrator && c.Exception == nil {
 				got += fmt.Sprint(c.Identity, c.Environments)
 			}

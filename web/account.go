@@ -37,9 +37,9 @@ func accountPage(r *request) (*view.Page, error) {
 		r.warn(out.Remains)
 		return nil, r.finish(err, "account", "Revoked %s.", plural(out.Revoked, "login"))
 	}
-	page := &view.Page{Title: "Your account", Lead: "You are signed in as " + r.frame.Caller + ".", Actions: view.Cell{view.Button("Your access", "access")}}
+	page := &view.Page{Title: "Your account", Lead: "You are signed in as " + r.frame.Caller + ".", Actions: view.Cell{view.Button("Your access", "access").If(!r.onlyTeamRoles)}}
 	p := r.self()
-	return page.Add(view.Columns{Main: []view.Block{rolesCard(p), loginsCard(p)}, Side: []view.Block{r.signInCard(p), r.namespacesCard()}}), nil
+	return page.Add(view.Columns{Main: []view.Block{rolesCard(p), r.loginsCard(p)}, Side: []view.Block{r.signInCard(p), r.namespacesCard()}}), nil
 }
 
 func rolesCard(p *conclavev1.Person) view.Block {
@@ -55,7 +55,7 @@ func rolesCard(p *conclavev1.Person) view.Block {
 	return card
 }
 
-func loginsCard(p *conclavev1.Person) view.Block {
+func (r *request) loginsCard(p *conclavev1.Person) view.Block {
 	if len(p.GetLogins()) == 0 {
 		return nil
 	}
@@ -65,8 +65,9 @@ func loginsCard(p *conclavev1.Person) view.Block {
 		if !l.Current {
 			others++
 		}
-		t.Add(view.Cell{view.Mono(id), view.Badge(view.Good, "This browser").If(l.Current)}, view.Mono(l.Address), view.Time(l.Created), view.Time(l.Expires),
-			view.Post("Revoke", link("account", "login", l.Id), "revoke").About("the login "+id).If(!l.Current))
+		t.Add(view.Cell{view.Mono(id).If(!r.onlyTeamRoles), view.Text("Another browser or terminal").If(r.onlyTeamRoles && !l.Current), view.Badge(view.Good, "This browser").If(l.Current)},
+			view.Mono(l.Address), view.Time(l.Created), view.Time(l.Expires),
+			view.Post("Revoke", link("account", "login", l.Id), "revoke").About("the login "+r.term("of "+view.Date(l.Created).Text, id)).If(!l.Current))
 	}
 	card := view.NewCard("Logins", t)
 	card.Note = "Browsers and terminals. Revoking a login also revokes its short-lived credentials."
@@ -113,7 +114,7 @@ func (r *request) namespacesCard() view.Block {
 
 // passwordLogin returns the userpass user whose login created the session's token.
 func (r *request) passwordLogin() (alias, error) {
-	none := fault.New(fault.Precondition, "you did not sign in with a password that this namespace stores")
+	none := fault.New(fault.Precondition, "you did not sign in with a password that %s stores", r.term("Conclave", "this namespace"))
 	if r.namespace != r.session.Namespace || !r.may("read identity/lookup/self") || !r.may("read auth/token/lookup-self") {
 		return alias{}, none
 	}
@@ -155,7 +156,7 @@ func passwordPage(r *request) (*view.Page, error) {
 	at, form := user.Mount+"password/"+user.Name, proofForm("Change password",
 		view.Field{Control: view.Password, Name: "new", Label: "New password", Autocomplete: "new-password", Required: true},
 		view.Field{Control: view.Password, Name: "again", Label: "Repeat the new password", Autocomplete: "new-password", Required: true})
-	form.Command = r.command("write %s password new_password", at)
+	form.Command = r.term("", r.command("write %s password new_password", at))
 	r.submit(form, func() error {
 		in := r.proof()
 		if in["new_password"] = r.text("new"); r.text("new") != r.text("again") {

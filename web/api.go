@@ -137,7 +137,7 @@ func (r *request) ask(checks ...string) error {
 		if err != nil {
 			return err
 		}
-		r.frame.Caller = cmp.Or(out.Caller, "token")
+		r.frame.Caller, r.onlyTeamRoles = cmp.Or(out.Caller, "token"), out.GetOnlyTeamRoles()
 		for i, why := range out.Denials {
 			r.denials[part[i]] = denial{capitalize(why), out.NeedsApproval[i]}
 		}

@@ -67,6 +67,11 @@ func requestPage(r *request) (*view.Page, error) {
 	}
 	path, page := approvalsPath+"/"+id, &view.Page{Crumbs: crumb("Approvals", "approvals")}
 	a, err := read[conclavev1.ApprovalRequest](r, path, nil)
+	if fault.Is(err, fault.NotFound) {
+		r.status, page.Title = http.StatusNotFound, "This request is no longer open"
+		text := view.Text("Its author has withdrawn it, or it has expired. If the link is new, only the author and the reviewers can open it.")
+		return page.Add(view.NewCard("", view.Paragraph{text}, view.Paragraph{view.Button("See what is waiting", "approvals")})), nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -69,13 +69,13 @@ func (r *request) waitingItem(x inbox.Item) view.Item {
 func approvalsPage(r *request) (*view.Page, error) {
 	waiting, forOthers, problems, notCovered := r.waiting()
 	card := view.NewCard("Waiting for you", problems...).
-		Add(orEmpty(waiting, "Nothing is waiting", "Proposals, requests, exceptions and break-glass orders appear here when you can approve them."))
+		Add(orEmpty(waiting, "Nothing is waiting", r.term("Proposals and requests for a role", "Proposals, requests, exceptions and break-glass orders")+" appear here when you can approve them."))
 	cards := []view.Block{card}
 	if len(forOthers) > 0 {
 		cards = append(cards, view.NewCard("Waiting for others", forOthers))
 	}
 	request := view.Button("Request a role", requestRolePath).If(slices.ContainsFunc(r.frame.Sections, func(l view.Link) bool { return l.Href == "members" }))
-	return &view.Page{Title: "Approvals", Actions: view.Cell{request}, Lead: strings.TrimSpace("Decisions that need a second person. " + notCovered), Blocks: append(cards, r.card("Recently decided", "", r.fillDecided))}, nil
+	return &view.Page{Title: "Approvals", Actions: view.Cell{request}, Lead: strings.TrimSpace("Decisions that need a second person. " + r.term("", notCovered)), Blocks: append(cards, r.card("Recently decided", "", r.fillDecided))}, nil
 }
 
 // accessExceptionPage needs no check for changes, because only its approval changes an exception.
@@ -91,7 +91,7 @@ func accessExceptionPage(r *request) (*view.Page, error) {
 	case "remove":
 		return nil, r.finish(r.delete(path), "approvals", "Removed the exception.")
 	}
-	all, err := read[conclavev1.AccessCrossings](r, "sys/access/crossings", nil)
+	all, err := read[conclavev1.AccessCrossings](r, "sys/access/crossings", fields{"exceptions_only": true})
 	i := slices.IndexFunc(all.Exceptions, func(e *conclavev1.AccessException) bool { return e.Id == id })
 	if i < 0 {
 		return nil, cmp.Or(err, error(fault.New(fault.NotFound, "there is no such exception; it has expired or was removed")))

@@ -76,7 +76,7 @@ func TestAccessReview(t *testing.T) {
 	w.addPerson("leaver", allow("secret/data/app", "read"))
 	root := w.asRoot()
 	root.get("secrets/access?path=secret/app").shows("leaver")
-	root.get("access/reviews").follow("Start a review").submit("Write", "in_owner", "shop", "in_reviewers", "entity:reviewer").shows("Response")
+	root.get("access/reviews").follow("Start a review").submit("Start review", "owner", "shop", "reviewers", "entity:reviewer").shows("Started the review")
 	review := w.signIn("reviewer").get("approvals").follow("Access review")
 	for _, row := range elements(review.root, "tr")[1:] {
 		decision := "Keep"

@@ -33,11 +33,28 @@ func (r *request) auditFilter(more ...view.Field) *view.Form {
 		{Name: "by", Label: "Caller"},
 		{Control: view.Select, Name: "result", Label: "Result", Placeholder: "Any", Options: []string{"", "ok", "failed", "denied", "unauthenticated"}},
 	}, more...)}
+	for _, name := range []string{"kind", "incident"} { // a link can set them
+		if r.query.Get(name) != "" && !slices.ContainsFunc(more, func(f view.Field) bool { return f.Name == name }) {
+			form.Fields = append(form.Fields, view.Field{Name: name, Label: capitalize(name)})
+		}
+	}
 	form.Refill(r.query)
 	return form
 }
 
 func (r *request) auditPath() string { return strings.Trim(r.query.Get("path"), "/ ") }
+
+// wildcardHint is nil unless the path has a wildcard, which the search takes literally.
+func (r *request) wildcardHint() view.Block {
+	at := r.auditPath() + "/"
+	end := strings.IndexByte(strings.ReplaceAll(at, "/+/", "/*/"), '*')
+	if end < 0 {
+		return nil
+	}
+	directory := at[:max(strings.LastIndexByte(at[:end], '/'), 0)]
+	search := view.Button("Search "+cmp.Or(directory, "all paths"), r.here("path", directory, "after", ""))
+	return view.Notice{Tone: view.Neutral, Text: "The path takes no wildcards. It also matches everything below it.", Actions: view.Cell{search}}
+}
 
 // searchAudit returns the records that match the URL's filter, the newest first.
 func (r *request) searchAudit(in fields) (*conclavev1.AuditSearchResponse, error) {
@@ -51,7 +68,7 @@ func (r *request) searchAudit(in fields) (*conclavev1.AuditSearchResponse, error
 
 // routineReads are the lists and reports that pages load without being asked. None returns a value.
 var routineReads = lazyregexp.New(`^sys/(search|alarms|members|findings|copies|teams|variables(/[^/]+/[^/]+)?|breakglass/orders|` +
-	`evidence/packs|access/crossings|(audit-search|rotation/impact|readers)(/.*)?)$`)
+	`upgrade-check|snapshots/schedule|evidence/packs|access/crossings|(audit-search|rotation/impact|readers)(/.*)?)$`)
 
 // isRoutine reports whether the Audit page hides a record. A search for a path hides none.
 func (r *request) isRoutine(e *conclavev1.AuditEntry) bool {
@@ -125,7 +142,7 @@ func auditPage(r *request) (*view.Page, error) {
 	page := r.auditFrame().Add(r.auditFilter(
 		view.Field{Control: view.Select, Name: "kind", Label: "Kind", Placeholder: "request", Options: []string{"", "event"}},
 		view.Field{Control: view.Select, Name: "since", Label: "Period", Value: "1d", Options: []string{"1h", "1d", "7d", "30d", "365d"}},
-	))
+	), r.wildcardHint())
 	period, ok := span.Parse(cmp.Or(r.query.Get("since"), "1d"))
 	if !ok {
 		return nil, fault.New(fault.Invalid, "the period must be a duration such as 7d")
@@ -146,7 +163,7 @@ func auditPage(r *request) (*view.Page, error) {
 }
 
 func liveAuditPage(r *request) (*view.Page, error) {
-	page := r.auditFrame().Add(r.auditFilter())
+	page := r.auditFrame().Add(r.auditFilter(), r.wildcardHint())
 	out, err := r.searchAudit(fields{"follow": cmp.Or(r.query.Get("follow"), "now")})
 	r.addAuditTable(page, out).Or("Waiting for requests", "New records from all nodes appear here.", r.command("audit tail"))
 	page.Poll, page.Follow, page.Badges = r.here("follow", out.NextFollow), true, view.Cell{view.Badge(view.Good, "Live")}

@@ -109,7 +109,7 @@ func (b *browser) resize(width, height int64) {
 	await[bool](b, `return innerWidth === %d || fail("the old width")`, width)
 }
 
-const wide, narrow = 1360, 380
+const wide, narrow = 1280, 380
 
 var localOrigin = regexp.MustCompile(`^(data:|blob:|file:|http://\w+\.localhost:)`)
 

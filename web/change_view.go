@@ -110,7 +110,7 @@ func firstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func summaryOf(c *conclavev1.VariableChanges) string {
+func (r *request) summaryOf(c *conclavev1.VariableChanges) string {
 	var parts []string
 	add := func(verb string, names []string) {
 		if len(names) > 0 {
@@ -120,6 +120,6 @@ func summaryOf(c *conclavev1.VariableChanges) string {
 	add("added", c.Added)
 	add("changed", c.Changed)
 	add("removed", c.Removed)
-	add("can now read", c.Granted)
+	add("can now read", r.titlesOf(c.Granted))
 	return cmp.Or(strings.Join(parts, "; "), "nothing changed")
 }

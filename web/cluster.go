@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -36,7 +37,7 @@ func clusterPage(r *request) (*view.Page, error) {
 		main = append(main, r.card("Backups", "", r.fillBackups))
 	}
 	nodes := r.card("Nodes", "", func(c *view.Card) error { return r.fillNodes(c, members) })
-	page := &view.Page{Title: "Cluster", Lead: "Nodes, datacenters and backups."}
+	page := &view.Page{Title: "Cluster", Lead: "Nodes, datacenters and backups.", Poll: r.here()}
 	return page.Add(r.alarmsCard(), nodes, view.Columns{
 		Main: main, Side: []view.Block{view.NewCard("Details", facts)},
 	}), nil
@@ -125,8 +126,11 @@ func sealedPage(r *request, cause error) (*view.Page, error) {
 	r.status, r.frame.Sections = http.StatusServiceUnavailable, nil
 	progress := view.Progress{Label: fmt.Sprintf("%d of %d key shares entered", status.Progress, status.Threshold), Done: int(status.Progress), All: int(status.Threshold)}
 	page := &view.Page{Title: "Conclave is sealed", Lead: "This page continues when the node is unsealed.", Poll: r.frame.Self}
+	if r.posted() { // a script shows only this, and keeps the form
+		page.Add(view.Notice{Tone: view.Bad, Text: "Nothing was saved, because Conclave is sealed. Try again when an operator has unsealed it."})
+	}
 	return page.Add(
-		view.NewCard("", progress, view.Code{Label: "Each key holder runs", Text: "conclave operator unseal"}),
+		view.NewCard("", progress, view.Code{Label: "Each key holder runs", Text: advice.Command("operator unseal")}),
 		view.Notes{"Never type a key share into a web page."},
 	), nil
 }

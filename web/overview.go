@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// urgent selects the credentials that somebody has to act on.
-	urgent = "is:compromised,expired,failed,overdue,expiring"
 	// overviewLines is how many lines a card of the overview has.
 	overviewLines = 6
 	// The overview takes the same time however many services and teams there are.
@@ -43,51 +41,12 @@ func addItems(c *view.Card, items view.Items) {
 	}
 }
 
-// attentionCard has the most urgent kind first, and a link to the rest of each kind.
-func (r *request) attentionCard(services *conclavev1.ServiceList) view.Block {
-	return r.card("Needs attention", "", func(c *view.Card) (err error) {
-		var items view.Items
-		add := func(some view.Items, total int, noun, href string) {
-			items = append(items, some[:min(len(some), overviewLines)]...)
-			c.Actions = append(c.Actions, view.Button("All "+plural(total, noun), href).If(total > overviewLines))
-		}
-		if r.may(mayFindings) { // waiting reuses them
-			_, err = r.findings()
-		}
-		waiting, _, problems, _ := r.waiting()
-		add(waiting, len(waiting), "approval", "approvals")
-		items = append(items, rolloutItems(services, turn.Stopped, turn.Incomplete)...)
-		items = append(items, problemItems(services)...)
-		if r.may(maySearch) {
-			found, failure := r.find(urgent, "due", overviewLines)
-			err = cmp.Or(err, failure)
-			add(urgentItems(found), int(found.Total), "secret", searchFor(urgent))
-		}
-		open := slices.DeleteFunc(slices.Clone(r.reported.GetFindings()), func(f *conclavev1.Finding) bool { return !isOpen(f) })
-		add(findingItems(open), len(open), "finding", "findings")
-		addItems(c.Add(problems...), items)
-		return err
-	})
-}
-
 func rolloutItems(services *conclavev1.ServiceList, states ...string) (items view.Items) {
 	for _, listed := range services.Services {
 		for _, e := range (service{listed}).environments() {
 			if state := e.Rollout.GetState(); slices.Contains(states, state) {
 				title := view.Cell{view.Muted("Rollout to"), view.Text(e.title()).To(e.link("rollout"))}
 				items = append(items, view.Item{Tone: toneOf(state), Title: title, Detail: e.Rollout.Summary, Aside: view.Cell{badge(state)}})
-			}
-		}
-	}
-	return items
-}
-
-// problemItems omits the leaks and failed rotations, which the search finds in all services.
-func problemItems(services *conclavev1.ServiceList) (items view.Items) {
-	for _, listed := range services.Services {
-		for _, e := range (service{listed}).environments() {
-			if state, detail := e.problem(); state == "broken" || state == "rotation-postponed" {
-				items = append(items, view.Item{Tone: toneOf(state), Title: view.Cell{view.Text(e.title()).To(e.service.link("show"))}, Detail: detail, Aside: view.Cell{badge(state)}})
 			}
 		}
 	}
@@ -106,7 +65,7 @@ func (r *request) terminalCard() view.Block {
 	card := view.NewCard("Use Conclave in a terminal",
 		view.Code{Label: "1. Install from a clone", Text: "go install ./cmd/conclave"},
 		view.Code{Label: "2. Log in", Text: login},
-		view.Code{Label: "3. Run in a checkout", Text: "conclave run -- COMMAND"})
+		view.Code{Label: "3. Run in a checkout", Text: advice.Command("run -- COMMAND")})
 	card.Note = "Skip step 1 if your team provides a binary. If your browser warned about this site's certificate, get the CA file from an operator, and add --ca FILE to the login."
 	return card
 }
@@ -139,33 +98,30 @@ func orEmpty(items view.Items, title, text string) view.Block {
 	return items
 }
 
-var configPath = lazyregexp.New(`^.+?/([^/]+/[^/]+)/([^/]+)/config$`)
-
-func urgentItems(found *conclavev1.FindResponse) (items view.Items) {
-	for _, c := range found.Credentials {
-		worst, name, when := c.Statuses[0], nameOf(c), c.Due
-		if worst == "expiring" || worst == "expired" {
-			when = c.Expires
-		}
-		if m := configPath.FindStringSubmatch(c.Path); m != nil && c.Class == "variables" {
-			name = view.Text(appTitle(m[1] + "/" + m[2])).To(link("services/show", "service", m[1]))
-			worst = strings.Replace(worst, "compromised", "leaked", 1)
-		} else if c.Kind != "certificate" {
-			name = name.To(link("rotation/show", "path", c.Path))
-		}
-		items = append(items, view.Item{Tone: toneOf(worst), Title: view.Cell{name}, Aside: view.Cell{view.Time(when), badge(worst)}})
-	}
-	return items
-}
-
 // alarmPages are by the start of an alarm's ID.
 var alarmPages = map[string]string{"audit": "audit/delivery", "break": "breakglass", "drill": "breakglass", "rotation": "rotation", "finding": "findings"}
+
+// alarmKinds are those whose ID does not say what is wrong.
+var alarmKinds = map[string]string{"silence": "node not responding", "alarms": "alarms on another node", "link": "connection between nodes"}
+
+// incarnation follows the name of a node in the ID of an alarm.
+var incarnation = lazyregexp.New(`\.\d+$`)
+
+// alarmTitle turns "silence/n3.14" into "Node not responding: n3".
+func alarmTitle(id string) string {
+	parts := strings.Split(id, "/")
+	title := labelOf(cmp.Or(alarmKinds[parts[0]], parts[0]))
+	for i, subject := range parts[1:] {
+		parts[i+1] = incarnation.ReplaceAllString(subject, "")
+	}
+	return strings.TrimSuffix(title+": "+strings.Join(parts[1:], ", "), ": ")
+}
 
 func (r *request) alarmsCard() view.Block {
 	return r.card("Alarms", mayAlarms, func(c *view.Card) error {
 		out, err := read[conclavev1.AlarmList](r, "sys/alarms", nil)
 		for _, a := range out.Alarms {
-			title := view.Text(labelOf(a.Id)).To("cluster")
+			title := view.Text(alarmTitle(a.Id)).To("cluster")
 			for prefix, page := range alarmPages {
 				if strings.HasPrefix(a.Id, prefix) {
 					title.Href = page

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -36,6 +35,7 @@ var pages = map[string]handler{
 	"services/identities":    withEnvironment(workloadsPage),
 	"services/identity":      withEnvironment(workloadPage),
 	"services/identity/new":  withEnvironment(newWorkloadPage),
+	"services/tokens":        withEnvironment(serviceTokensPage),
 	"services/token/new":     withEnvironment(newTokenPage),
 	"services/token/revoke":  withEnvironment(revokeTokenPage),
 	"services/team":          teamPage,
@@ -77,6 +77,7 @@ var pages = map[string]handler{
 	"access/group":          groupPage,
 	"access/methods":        methodsPage,
 	"access/reviews":        reviewsPage,
+	"access/review/new":     startReviewPage,
 	"access/review":         reviewPage,
 	"access/tokens":         tokensPage,
 	"access/token":          tokenPage,
@@ -160,6 +161,7 @@ func (r *request) loadNavigation() error {
 	if strings.HasPrefix(r.page, "services/team") {
 		current = "members"
 	}
+	r.frame.Search = r.term("services", "secrets")
 	unused := r.unusedSections()
 	for _, d := range sections {
 		if r.may(d.permission) && (!unused[d.page] || d.page == current) {
@@ -171,25 +173,32 @@ func (r *request) loadNavigation() error {
 }
 
 // unusedSections returns the permitted sections that have nothing for the person to do. If a
-// request fails, they stay in the menu.
+// request fails, they stay in the menu. Each page computes them again, so that the menu follows
+// every change of access.
 func (r *request) unusedSections() map[string]bool {
 	if r.isScripted() || r.may(mayMounts) || !r.may("read "+teamsPath) { // a script keeps the menu that it has
 		return nil
 	}
-	teams, failed := r.teams(fields{"limit": pageSize})
-	listed, err := r.mounts()
-	if err != nil || failed != nil {
-		return nil
-	}
-	admin := slices.ContainsFunc(teams.Teams, func(t *conclavev1.Team) bool {
-		return slices.ContainsFunc(t.Environments, (*conclavev1.TeamEnvironment).GetManageable)
-	})
 	// Everybody can open two tabs of Access. The account page and Approvals link to them.
 	access := slices.ContainsFunc(accessTabs, func(d destination) bool {
 		return d.page != "access" && d.page != "access/reviews" && r.may(d.permission)
 	})
-	unused := map[string]bool{"members": len(teams.Teams) == 0, "access": !access, "rotation": len(teams.Teams) > 0 && !admin && !access, "certificates": true, "mounts": true}
-	if len(teams.Teams) > 0 && r.may(maySearch) {
+	teams, err := r.teams(fields{"limit": 1})
+	if err != nil {
+		return nil
+	}
+	isMember := len(teams.Teams) > 0
+	unused := map[string]bool{"members": !isMember, "access": !access, "certificates": true, "mounts": true}
+	if r.onlyTeamRoles { // Services and Overview link to any other secret or finding
+		unused["secrets"], unused["rotation"], unused["findings"] = true, true, true
+		return unused
+	}
+	listed, err := r.mounts()
+	if err != nil {
+		return nil
+	}
+	unused["rotation"] = isMember && !r.may(mayFindings) && !access // of the roles, only admin reads findings
+	if isMember && r.may(maySearch) {
 		found, err := r.find(withoutServices, "path", 1)
 		unused["secrets"] = err == nil && found.Total == 0
 	}

@@ -38,10 +38,6 @@ var tour = []string{
 func TestEveryPage(t *testing.T) {
 	t.Parallel()
 	needChromium(t)
-	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")
-	if err != nil {
-		t.Skip("needs axe-core (run npm ci --ignore-scripts in web)")
-	}
 	nodes := 1
 	if *screenshots != "" {
 		nodes = 3
@@ -61,13 +57,10 @@ func TestEveryPage(t *testing.T) {
 		w.write("sys/variables/shop/storefront/"+environment, fields{"include": []string{"shop/common"}, "grant": true})
 	}
 	w.write("sys/variables/shop/storefront/dev/annotate", fields{"variable": "WEBHOOK_SECRET", "note": "Payment dashboard, Webhooks"})
-	b := inspector{w.browser(), string(axe)}
+	b := w.inspector()
 	b.open(w.console(0))
 	b.inspect("sign-in")
 	b.click("Token").press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
-	b.open(w.console(0) + "services/show?service=shop/storefront")
-	b.do(chromedp.EmulateViewport(wide, 742, chromedp.EmulateScale(1.5)))
-	b.save("readme", chromedp.CaptureScreenshot())
 	missing := web.Pages()
 	for _, d := range w.signIn("admin").crawl(1, tour...) {
 		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
@@ -121,14 +114,20 @@ func (b inspector) inspectStates() {
 	b.open(base)
 	b.press("k", chromedp.ModifierCtrl).press("ledger").sees("payments/ledger/dev/")
 	b.inspect("state-palette")
-	b.write("sys/seal", nil)
-	testwait.Eventually(b.T, func() error {
-		if !strings.Contains(b.open(base).source(), "0 of 3 key shares") {
+	b.seal()
+	b.open(base).sees("0 of 3 key shares")
+	b.inspect("state-sealed")
+}
+
+func (w *world) seal() {
+	v := w.asRoot()
+	w.write("sys/seal", nil)
+	testwait.Eventually(w.T, func() error {
+		if !strings.Contains(v.get(".").source, "key shares") {
 			return errors.New("the node is not sealed")
 		}
 		return nil
 	})
-	b.inspect("state-sealed")
 }
 
 type inspector struct {
@@ -136,7 +135,16 @@ type inspector struct {
 	axe string
 }
 
-// inspect checks the page's accessibility, weight and width. It ends wide and light.
+func (w *world) inspector() inspector {
+	needChromium(w.T)
+	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")
+	if err != nil {
+		w.Skip("needs axe-core (run npm ci --ignore-scripts in web)")
+	}
+	return inspector{w.browser(), string(axe)}
+}
+
+// inspect checks the page's accessibility, weight and layout. It ends wide and light.
 func (b inspector) inspect(name string) {
 	b.Helper()
 	if *screenshots == "" {
@@ -145,11 +153,9 @@ func (b inspector) inspect(name string) {
 	await[bool](b.browser, `document.querySelector("main").removeAttribute("data-poll"); scrollTo(0, 0); return true`)
 	for _, width := range []int64{narrow, wide} {
 		b.resize(width, 860)
-		if actual := await[int64](b.browser, `return document.documentElement.scrollWidth`); actual > width {
-			b.Errorf("%s is %d pixels wide in a window of %d", name, actual, width)
-		}
+		b.checkLayout(fmt.Sprintf("%s (%d)", name, width))
 		for _, theme := range []string{"dark", "light"} {
-			if !testsize.Short() || (theme == "dark") == (width == narrow) {
+			if !testsize.Short() || *screenshots != "" || (theme == "dark") == (width == narrow) {
 				b.prefer(theme)
 				b.save(fmt.Sprintf("%s.%s.%d", name, theme, width), chromedp.FullScreenshot(100))
 				b.checkAccessibility(fmt.Sprintf("%s (%s, %d)", name, theme, width))

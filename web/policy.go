@@ -33,7 +33,7 @@ func policiesPage(r *request) (*view.Page, error) {
 		t.Add(view.Cell{view.Mono(name.Text).To(name.Href), view.Tag("built in").If(name.Text == "root" || name.Text == "default")})
 	}
 	create := view.Button("New policy", policyLink("")).Primary().If(r.mayUse("write", policyPath+"{name}"))
-	return r.accessPage(view.Cell{create}, view.NewCard("", r.paged(t, out.GetNextAfter()))), err
+	return r.accessPage(view.Cell{create}, view.NewCard("", r.paged(t, out.GetNextAfter())), r.deletedPoliciesCard()), err
 }
 
 func (r *request) policyText(name string) (string, error) {
@@ -53,17 +53,17 @@ func policyPage(r *request) (page *view.Page, err error) {
 	page = &view.Page{Title: "New policy", Crumbs: crumb("Policies", "access/policies")}
 	nameField := view.Field{Name: "name", Label: "Name", Value: name, Required: true, Mono: true}
 	if name != "" {
-		if stored, err = r.policyText(name); err != nil {
+		if stored, err = r.policyText(name); err != nil && (!r.query.Has("version") || unlessMissing(err) != nil) { // a version restores a deleted policy
 			return nil, err
 		}
 		r.prefetch("update "+policyPath+name, "delete "+policyPath+name, "update "+whatIfPath+name)
-		page, nameField.Control = r.policyFrame(name), view.Hidden
+		page, nameField.Control = r.policyFrame(name, stored != ""), view.Hidden
 		if denial := r.denial("update " + policyPath + name); denial != "" && !r.posted() {
 			page.Actions = view.Cell{view.Button("Edit", "").Unless(denial)}
 			return page.Add(view.NewCard("Rules", numbered(stored))), nil
 		}
 		remove := view.Button("Delete", link("access/policy/delete", "name", name)).Danger()
-		page.Actions = view.Cell{remove.Unless(r.denial("delete " + policyPath + name)).If(name != "default")}
+		page.Actions = view.Cell{remove.Unless(r.denial("delete " + policyPath + name)).If(name != "default" && stored != "")}
 	}
 	form := &view.Form{
 		Fields: []view.Field{seenPolicy(stored).field(), nameField, {
@@ -100,6 +100,9 @@ func (r *request) replayDenial(name string) string {
 // applyPolicy shows another person's text after a conflict, and the form has then seen that text.
 func (r *request) applyPolicy(known *view.Field) (view.Block, error) {
 	name, text := r.field("name"), r.text("policy")
+	if name == "" || strings.Trim(name, "/") != name {
+		return nil, fault.New(fault.Invalid, "enter a name for the policy, without a slash at its start or end")
+	}
 	if r.action() != "save" {
 		card := view.NewCard("What would change")
 		if err := r.replay(card, name, text); err != nil {

@@ -13,9 +13,31 @@ import (
 
 const historyPath = "sys/policies/history/"
 
-func (r *request) policyFrame(name string) *view.Page {
+func (r *request) policyFrame(name string, exists bool) *view.Page {
 	tabs := []destination{{"Rules", "access/policy", ""}, {"History", "access/policy/history", "read " + historyPath + name}}
-	return &view.Page{Title: name, Path: true, Crumbs: crumb("Policies", "access/policies"), Tabs: r.tabs(tabs, "name", name)}
+	if !exists {
+		tabs = tabs[1:]
+	}
+	return &view.Page{Title: name, Path: true, Badges: view.Cell{badge("deleted").If(!exists)}, Crumbs: crumb("Policies", "access/policies"), Tabs: r.tabs(tabs, "name", name)}
+}
+
+// deletedPoliciesCard is nil if there are none.
+func (r *request) deletedPoliciesCard() view.Block {
+	route := strings.TrimSuffix(historyPath, "/")
+	return r.card("Deleted policies", "list "+route, func(c *view.Card) error {
+		out, err := list[names](r, route, fields{"after": r.query.Get("deleted"), "limit": pageSize})
+		t := view.NewTable("Deleted policy")
+		for _, name := range out.Keys {
+			t.Add(view.Mono(name).To(link("access/policy/history", "name", name)))
+		}
+		if out.Next != "" {
+			t.Next = r.here("deleted", out.Next)
+		}
+		if len(t.Rows) > 0 {
+			c.Add(t).Note = "To restore one, open a version in the editor, and save it."
+		}
+		return err
+	})
 }
 
 // policyVersion returns the version that the URL names, with its text and changes.
@@ -43,7 +65,7 @@ func historyPage(r *request) (*view.Page, error) {
 	}
 	for _, v := range slices.Backward(history.Versions) {
 		n := fmt.Sprint(v.Version)
-		if !r.query.Has("version") {
+		if !r.query.Has("version") && !v.Deleted { // the newest one that can be restored
 			r.query.Set("version", n)
 		}
 		title := view.Cell{view.Text("Version " + n).To(r.here("version", n)), badge("deleted").If(v.Deleted)}
@@ -56,7 +78,7 @@ func historyPage(r *request) (*view.Page, error) {
 	diff := view.NewCard(fmt.Sprint("Changes in version ", shown.Version), diffListing(shown.Diff))
 	restore := view.Button("Open in the editor", link("access/policy", "name", name, "version", fmt.Sprint(shown.Version)))
 	diff.Actions = view.Cell{restore.Unless(r.denial("update " + policyPath + name)).If(!shown.Deleted)}
-	return r.policyFrame(name).Add(view.Columns{Main: []view.Block{diff}, Side: []view.Block{versions}}), nil
+	return r.policyFrame(name, !history.Versions[len(history.Versions)-1].Deleted).Add(view.Columns{Main: []view.Block{diff}, Side: []view.Block{versions}}), nil
 }
 
 func diffListing(unified string) (all view.Listing) {

@@ -66,20 +66,25 @@ func (r *request) proposalPage(a *conclavev1.ApprovalRequest) (*view.Page, error
 		form.Buttons[0].Denial = explain(err)
 	} else if c := p.Changes; c != nil {
 		card.Note = originOf(c)
-		card.Add(changeView(c, func(x *conclavev1.ChangeEntry, row *view.Change) {
+		form.Blocks = changeView(c, func(x *conclavev1.ChangeEntry, row *view.Change) {
 			if x.After != nil && x.Name == r.query.Get("key") {
 				row.After = view.Revealed(row.After.Text)
 				r.revealing()
 			} else if x.After == nil && x.Action != "remove" && c.RestoredVersion == nil && !a.Own {
-				row.Aside = append(row.Aside, view.Post("Reveal", r.here("key", x.Name), "reveal").About(x.Name))
+				row.Aside = append(row.Aside, view.Post("Reveal", r.here("key", x.Name), "reveal").About(x.Name).WithinForm())
 			}
-		})...)
+		})
 		form.Fields, unconfirmed = r.consents(appTitle(app), c)
 	}
 	if a.Own {
+		if p.Obstacle != nil {
+			page.Badges = view.Cell{badge("stale")}
+			card.Add(view.Notice{Tone: view.Warn, Text: capitalize(*p.Obstacle) + "."})
+		}
+		card.Add(form.Blocks...)
 		return page, err
 	}
-	form.Fields = append(form.Fields, view.Field{Control: view.Area, Name: "comment", Label: "Comment"})
+	form.Fields = append(form.Fields, view.Field{Control: view.Area, Name: "comment", Label: "Comment", Value: r.text("comment")})
 	if r.action() == "apply" {
 		r.submit(form, func() error {
 			seen, err := parseVersion(r.field("version"))
@@ -88,7 +93,7 @@ func (r *request) proposalPage(a *conclavev1.ApprovalRequest) (*view.Page, error
 			}
 			out, err := call[conclavev1.VariableChanges](r, "write", a.Path+"/apply", fields{"base_version": seen, "grant": r.field("grant") != "", "comment": r.field("comment")})
 			r.warn(out.Notes)
-			return r.finish(err, form.Action, "Applied the proposal: %s.", summaryOf(out))
+			return r.finish(err, form.Action, "Applied the proposal: %s.", r.summaryOf(out))
 		})
 	}
 	form.Fields = append(form.Fields, versionField(p.Changes.GetVersion()))

@@ -36,10 +36,13 @@ type request struct {
 	// session is empty in "conclave ui", whose connection has the identity.
 	session   session
 	namespace string
+	// onlyTeamRoles is set by the first permission check. See team_view.go.
+	onlyTeamRoles bool
 	// These are loaded when they are first needed.
-	denials  map[string]denial
-	listed   *mountList
-	reported *conclavev1.Findings
+	denials   map[string]denial
+	listed    *mountList
+	reported  *conclavev1.Findings
+	described map[string]*conclavev1.ServiceVariables
 	// requests are set by waiting.
 	requests []*conclavev1.ApprovalRequest
 
@@ -56,6 +59,7 @@ func newRequest(c *console, w http.ResponseWriter, in *http.Request) *request {
 	r := &request{
 		console: c, w: w, in: in, ctx: in.Context(), status: http.StatusOK,
 		page: strings.TrimPrefix(in.URL.Path, root), query: in.URL.Query(), denials: map[string]denial{"": {}},
+		described: map[string]*conclavev1.ServiceVariables{},
 	}
 	if m := namespaced.FindStringSubmatch(r.page); m != nil {
 		r.namespace, r.page = strings.ReplaceAll(m[1], ".", "/"), r.page[len(m[0]):]

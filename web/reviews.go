@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -20,7 +21,28 @@ func reviewsPage(r *request) (*view.Page, error) {
 	for _, v := range out.Reviews {
 		t.Add(view.Text(v.Owner).To(reviewLink(v.Id)), each(v.Reviewers, view.Tag), v.Undecided, view.Time(v.Due), badge(v.State))
 	}
-	return r.accessPage(r.creating("Start a review", reviewsPath), view.NewCard("", r.paged(t, out.GetNextAfter()))), err
+	start := view.Button("Start a review", "access/review/new").Primary().If(r.mayUse("write", reviewsPath))
+	return r.accessPage(view.Cell{start}, view.NewCard("", r.paged(t, out.GetNextAfter()))), err
+}
+
+func startReviewPage(r *request) (*view.Page, error) {
+	form := &view.Form{
+		Fields: []view.Field{
+			{Name: "owner", Label: "Owner", Required: true, Focus: true, Mono: true, Help: "A team, or the owner label of other secrets."},
+			{Name: "reviewers", Label: "Reviewers", Placeholder: "sam, group:security", Required: true, Help: "Separate them with commas. Another person than you signs off the review."},
+			{Control: view.Select, Name: "due", Label: "Due in", Value: "14d", Options: []string{"7d", "14d", "30d", "90d"}},
+			attemptField(),
+		},
+		Buttons: []view.Submit{{Text: "Start review"}}, Cancel: "access/reviews", Command: r.command("access review start {owner}{reviewers...?--reviewer=} --due {due}"),
+	}
+	r.submit(form, func() error {
+		due, _ := span.Parse(r.field("due")) // zero is the default
+		out, err := call[conclavev1.AccessReview](r, "write", reviewsPath, fields{
+			"owner": r.field("owner"), "reviewers": lines(strings.ReplaceAll(r.field("reviewers"), ",", "\n")), "due_seconds": int64(due.Seconds()),
+		})
+		return r.finish(err, reviewLink(out.Id), "Started the review of %s. Its reviewers find it under Approvals.", out.Owner)
+	})
+	return &view.Page{Title: "Start a review", Crumbs: crumb("Reviews", "access/reviews"), Blocks: []view.Block{view.NewCard("", form)}}, nil
 }
 
 func reviewPage(r *request) (*view.Page, error) {
@@ -34,6 +56,8 @@ func reviewPage(r *request) (*view.Page, error) {
 		if err := r.write(path+"/decide", fields{decision: []string{r.query.Get("grant")}}); err != nil {
 			return nil, err
 		}
+	case "cancel":
+		return nil, r.finish(r.delete(path), "access/reviews", "Canceled the review. No access was changed.")
 	case "sign-off":
 		return nil, r.finish(r.write(path+"/sign-off", fields{"version": r.field("version")}), reviewLink(id), "Signed off the review, and applied its removals.")
 	}
@@ -55,6 +79,11 @@ func reviewPage(r *request) (*view.Page, error) {
 		})
 	}
 	page := &view.Page{Title: "Review of " + v.Owner, Crumbs: crumb("Reviews", "access/reviews"), Badges: view.Cell{badge(v.State)}}
+	page.Actions = view.Cell{view.Post("Cancel review", r.here(), "ask").Danger().If(v.SignedOff == nil && r.denial("delete "+path) == "" && r.action() != "ask")}
+	if r.action() == "ask" {
+		confirm := view.Cell{view.Post("Discard the review", r.here(), "cancel").Danger(), view.Button("Keep it", r.here())}
+		page.Add(view.Notice{Tone: view.Warn, Text: "Canceling discards the review with its " + plural(decided, "decision") + ", and removes no access.", Actions: confirm})
+	}
 	grants := r.grantTable(v.Grants, v.SignedOff == nil && r.may("update "+path+"/decide"))
 	return page.Add(view.Columns{Main: []view.Block{view.NewCard("Grants", grants)}, Side: []view.Block{summary, view.Notes(v.NotCovered)}}), nil
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,8 +91,28 @@ func (r *request) rotationPoliciesCard() view.Block {
 	})
 }
 
-func rotationFacts(s *conclavev1.RotationState) view.Facts {
-	return view.Facts{}.With("Status", each(s.Notes, badge)).With("Policy", s.Policy).With("Last changed", view.Time(cmp.Or(s.Oldest, s.Rotated))).
+// overdueFields is nil unless the person can read an overdue secret.
+func (r *request) overdueFields(s *conclavev1.RotationState) view.Block {
+	route := "sys/rotation/why/" + s.Path
+	if !slices.Contains(s.Notes, "overdue") || !r.may("read "+route) {
+		return nil
+	}
+	why, err := read[conclavev1.RotationWhy](r, route, nil)
+	if err != nil {
+		return problem(err)
+	}
+	if len(why.OverdueVariables) == 0 {
+		return nil
+	}
+	return view.Notice{Tone: view.Warn, Text: "Overdue: " + strings.Join(why.OverdueVariables, ", ") + ". The secret is as old as its oldest field."}
+}
+
+func (r *request) rotationFacts(s *conclavev1.RotationState) view.Facts {
+	statuses := each(s.Notes, badge)
+	if r.onlyTeamRoles {
+		statuses = statusOf(s.Notes)
+	}
+	return view.Facts{}.With("Status", statuses).With("Policy", r.term("", s.Policy)).With("Last changed", view.Time(cmp.Or(s.Oldest, s.Rotated))).
 		With("Due", view.Time(s.Due)).With("Next automatic rotation", view.Time(s.Planned)).With("Expires", view.Time(s.Expires)).
 		With("Rotator", s.GetRotator()).With("Last proof", proofOf(s)).
 		With("Returning to", s.GetReturningTo()).With("Step", s.Step).With("Old value valid until", view.Date(s.FormerUntil)).With("Waiting for", each(s.WaitingFor, view.Detail)).With("Failure", s.Failure).
@@ -110,7 +131,7 @@ func (r *request) consumersCard(impact *conclavev1.RotationImpact) view.Block {
 	if s, err := r.locate(impact.State.Path); err == nil && s.versioned {
 		return r.readersCard("Consumers", s)
 	}
-	t := readerTable(impact.Readers[:min(len(impact.Readers), pageSize)], nil, 0)
+	t := r.readerTable(impact.Readers[:min(len(impact.Readers), pageSize)], nil, 0)
 	t.Summary = plural(len(impact.Readers), "reader")
 	return view.NewCard("Consumers", t)
 }
@@ -142,7 +163,7 @@ func rotationStatePage(r *request) (*view.Page, error) {
 	} else {
 		page.Actions = view.Cell{exception, enter, rotate.Primary()}
 	}
-	return page.Add(view.Columns{Main: []view.Block{r.consumersCard(impact)}, Side: []view.Block{view.NewCard("Schedule", rotationFacts(s))}}), nil
+	return page.Add(r.overdueFields(s), view.Columns{Main: []view.Block{r.consumersCard(impact)}, Side: []view.Block{view.NewCard("Schedule", r.rotationFacts(s))}}), nil
 }
 
 func rotatePage(r *request) (*view.Page, error) {

@@ -137,7 +137,7 @@ func jumpPage(r *request) (*view.Page, error) {
 		}
 	}
 	items = items[:min(len(items), suggestions)]
-	if r.may(maySearch) {
+	if r.may(maySearch) && !r.onlyTeamRoles {
 		found, err := r.find(r.query.Get("q"), "path", suggestions)
 		if err != nil {
 			return nil, err

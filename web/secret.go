@@ -193,7 +193,7 @@ func secretPage(r *request, s *secret) (*view.Page, error) {
 		columns.Main = append(columns.Main, r.card("Rotation", "read sys/rotation/impact/"+s.path(), func(c *view.Card) error {
 			impact, err := read[conclavev1.RotationImpact](r, "sys/rotation/impact/"+s.path(), nil)
 			if err == nil {
-				c.Add(rotationFacts(impact.State)).Actions = view.Cell{view.Button("Manage", link("rotation/show", "path", s.path()))}
+				c.Add(r.rotationFacts(impact.State), r.overdueFields(impact.State)).Actions = view.Cell{view.Button("Manage", link("rotation/show", "path", s.path()))}
 			}
 			return unlessMissing(err)
 		}))

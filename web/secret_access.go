@@ -26,28 +26,31 @@ func (r *request) readersCard(title string, s *secret) view.Block {
 			out.Gaps = append(out.Gaps, "Older readers not shown: "+number(out.Forgotten))
 		}
 		if services := reference.Services(out.Dependents, int(out.HiddenDependents)); services != "" {
-			c.Add(view.Paragraph{view.Text("Variables of " + services + " refer to this secret.")})
+			c.Add(view.Paragraph{view.Text("Variables of " + services + " refer to " + r.term("these variables.", "this secret."))})
 		}
-		c.Add(r.paged(readerTable(out.Readers, out.Stopped, out.CurrentVersion), out.GetNextAfter()), view.Notes(out.Gaps))
+		c.Add(r.paged(r.readerTable(out.Readers, out.Stopped, out.CurrentVersion), out.GetNextAfter()), view.Notes(out.Gaps))
 		return nil
 	})
 }
 
-func readerTable(readers, stopped []*conclavev1.Readers_Reader, current uint32) *view.Table {
-	t := view.NewTable("Reader", "Kind", "Version", "Last read").Or("No recorded readers", "Clients appear here about 10 seconds after they read the secret.", "")
+func (r *request) readerTable(readers, stopped []*conclavev1.Readers_Reader, current uint32) *view.Table {
+	t := view.NewTable("Reader", "Kind", "Version", "Last read").Or("No recorded readers", "People and programs appear here about 10 seconds after a read.", "")
+	add := func(c *conclavev1.Readers_Reader, states ...view.Span) {
+		name, place, kind := cmp.Or(c.GetPerson(), c.Name, c.Id), strings.TrimSpace(c.Host+" "+c.Instance), c.Kind
+		if r.onlyTeamRoles {
+			if name, place = cmp.Or(loginName(c.GetPerson()), clientName(c.Name)), c.Host; kind != "person" {
+				kind = "program"
+			}
+		}
+		t.Add(view.Cell{view.Text(name), view.Detail(place)}, view.Muted(kind), append(view.Cell{view.Text(number(c.Version)).If(c.Version > 0)}, states...), view.Time(c.Last))
+	}
 	for _, c := range readers {
-		version := view.Cell{view.Text(number(c.Version)).If(c.Version > 0), badge("outdated").If(c.Version < current)}
-		t.Add(readerName(c), view.Muted(c.Kind), version, view.Time(c.Last))
+		add(c, badge("outdated").If(c.Version < current))
 	}
 	for _, c := range stopped {
-		version := view.Cell{view.Text(number(c.Version)).If(c.Version > 0), view.Tag("stopped").If(!c.Untracked), view.Tag("may still run").If(c.Untracked)}
-		t.Add(readerName(c), view.Muted(c.Kind), version, view.Time(c.Last))
+		add(c, view.Tag("stopped").If(!c.Untracked), view.Tag("may still run").If(c.Untracked))
 	}
 	return t
-}
-
-func readerName(c *conclavev1.Readers_Reader) view.Cell {
-	return view.Cell{view.Text(cmp.Or(c.GetPerson(), c.Name, c.Id)), view.Detail(strings.TrimSpace(c.Host + " " + c.Instance))}
 }
 
 func (r *request) grantsCard(s *secret) view.Block {

@@ -141,10 +141,26 @@ func rollbackPage(r *request, s *secret) (*view.Page, error) {
 			return err
 		}
 		out, err := r.kv().Put(r.ctx, &conclavev1.PutRequest{Mount: s.mount, Path: s.name, Value: old.Value, CheckAndSet: &seen})
+		if current := s.about.GetCurrentVersion(); isStale(err) && current > seen {
+			form.Fields[0] = versionField(current)
+			return fault.New(fault.Conflict, "nothing was saved, because version %d was written after you opened this page. Roll back again to replace it.", current)
+		}
+		if err == nil && r.isCompromised(s) {
+			r.frame.Warnings = append(r.frame.Warnings, "The restored value is compromised. Replace it, and revoke it at its issuer.")
+		}
 		return r.saved(s, out, err)
 	})
 	effect := view.Paragraph{view.Text("This writes the earlier value as a new version. It does not change the credential in the system that accepts it.")}
 	return s.actionPage(fmt.Sprint("Roll back to version ", version)).Add(r.readersCard("Affected readers", s), view.NewCard("", effect, form)), nil
+}
+
+func (r *request) isCompromised(s *secret) bool {
+	route := "sys/rotation/impact/" + s.path()
+	if !r.may("read " + route) {
+		return false
+	}
+	impact, _ := read[conclavev1.RotationImpact](r, route, nil) // the page of the secret reports a failure
+	return impact.State.GetCompromised() != nil
 }
 
 func deletePage(r *request, s *secret) (*view.Page, error) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/web/internal/view"
@@ -14,24 +15,43 @@ import (
 // tokens is the API path of an app's service tokens.
 func (e environment) tokens() string { return "sys/apps/" + e.app() + "/tokens" }
 
-func (r *request) tokensCard(e environment) view.Block {
-	out, err := read[conclavev1.ServiceTokens](r, e.tokens(), nil)
-	if err != nil {
-		return view.Notice{Tone: view.Warn, Text: "The service tokens are not shown. " + explain(err)}
+func serviceTokensPage(r *request, e environment) (*view.Page, error) {
+	page := r.serviceFrame(e.service).Add(r.environmentChips(e))
+	if !r.may("read " + e.tokens()) {
+		return page.Add(noAccess(e, "The admins of an environment manage its service tokens.")), nil
 	}
-	t := view.NewTable("Name", "Created by", "Last use", "Running", "Expires", "").
-		Or("No service tokens in "+e.Name, "A token starts a container with one variable. Prefer an identity if the platform issues OIDC tokens.", "")
-	var blocks []view.Block
+	out, err := read[conclavev1.ServiceTokens](r, e.tokens(), nil)
+	t := view.NewTable("Name", "Created", "Last use", "Running", "Expires", "").
+		Or("No service tokens in "+e.Name, "A token starts a program with one variable. On a platform that issues OIDC tokens, prefer "+r.term("a machine login.", "an identity."), "")
 	for _, x := range out.Tokens {
 		if x.Outdated != nil {
-			blocks = append(blocks, view.Notice{Tone: view.Warn, Text: "The token " + *x.Outdated + "."})
+			page.Add(view.Notice{Tone: view.Warn, Text: "The token " + strings.Replace(*x.Outdated, " ("+x.Id+")", "", 1) + "."})
 		}
-		revoke := view.Button("Revoke", e.link("token/revoke", "id", x.Id)).About(x.Name).Unless(r.denial("delete " + e.tokens() + "/" + x.Id))
-		t.Add(view.Mono(x.Name), x.CreatedBy, lastUseOf(x), programsOf(x), view.Date(x.Expires), revoke)
+		name, about := view.Cell{view.Mono(x.Name)}, x.Name
+		if slices.ContainsFunc(out.Tokens, func(y *conclavev1.ServiceToken) bool {
+			return y.Name == x.Name && y.Created.Seconds > x.Created.Seconds
+		}) {
+			name, about = append(name, view.Badge(view.Warn, "Older")), "the older "+x.Name
+		}
+		revoke := view.Button("Revoke", e.link("token/revoke", "id", x.Id)).About(about).Unless(r.denial("delete " + e.tokens() + "/" + x.Id))
+		t.Add(name, creationOf(x), lastUseOf(x), programsOf(x), view.Time(x.Expires), revoke)
 	}
-	card := view.NewCard("Service tokens", append(blocks, t)...)
-	card.Actions = view.Cell{view.Button("Create token", e.link("token/new")).Unless(r.denial("update " + e.tokens()))}
-	return card
+	page.Actions = view.Cell{view.Button("Create token", e.link("token/new")).Primary().Unless(r.denial("update " + e.tokens()))}
+	return page.Add(view.NewCard("", t)), err
+}
+
+// countNamed can exceed 1, because a replacement may take the name of a token that is still in use.
+func countNamed(tokens []*conclavev1.ServiceToken, name string) (n int) {
+	for _, t := range tokens {
+		if t.Name == name {
+			n++
+		}
+	}
+	return n
+}
+
+func creationOf(t *conclavev1.ServiceToken) view.Cell {
+	return view.Cell{view.Time(t.Created), view.Muted("by " + t.CreatedBy).If(t.CreatedBy != "")}
 }
 
 func lastUseOf(t *conclavev1.ServiceToken) view.Span {
@@ -48,7 +68,7 @@ func lastUseOf(t *conclavev1.ServiceToken) view.Span {
 
 func newTokenPage(r *request, e environment) (*view.Page, error) {
 	form := &view.Form{
-		Buttons: []view.Submit{{Text: "Create token", Denial: r.denial("update " + e.tokens())}}, Cancel: e.link("identities"),
+		Buttons: []view.Submit{{Text: "Create token", Denial: r.denial("update " + e.tokens())}}, Cancel: e.link("tokens"),
 		Fields: []view.Field{
 			{Name: "name", Label: "Name", Placeholder: "hosting", Required: true, Focus: true, Mono: true, Help: "What the token is for."},
 			{Name: "ttl", Label: "Valid for", Placeholder: "90d", Mono: true, Help: "At most 366d. The token cannot be renewed."},
@@ -73,12 +93,15 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 	if created == nil {
 		return page.Add(view.NewCard("", form)), nil
 	}
+	if all, _ := read[conclavev1.ServiceTokens](r, e.tokens(), nil); countNamed(all.Tokens, created.Name) > 1 {
+		page.Add(view.Notice{Tone: view.Warn, Text: "An older token has this name too, and stays valid. Revoke it when its programs use the new one."})
+	}
 	card := view.NewCard(created.Name,
 		view.Code{Label: "CONCLAVE_SERVICE, shown only once", Text: created.GetService(), Secret: true},
-		view.Paragraph{view.Text("Set this variable on the platform. Start a server or worker with "), view.Mono("conclave run --group web -- COMMAND")},
-		view.Paragraph{view.Text("Start a job with "), view.Mono("conclave run --on-change ignore -- COMMAND")},
+		view.Paragraph{view.Text("Set this variable on the platform. Start a server or worker with "), view.Mono(advice.Command("run --group web -- COMMAND"))},
+		view.Paragraph{view.Text("Start a job with "), view.Mono(advice.Command("run --on-change ignore -- COMMAND"))},
 		view.Facts{}.With("Expires", view.Date(created.Expires)))
-	card.Actions = view.Cell{view.Button("Done", e.link("identities"))}
+	card.Actions = view.Cell{view.Button("Done", e.link("tokens"))}
 	return page.Add(card), nil
 }
 
@@ -92,14 +115,18 @@ func revokeTokenPage(r *request, e environment) (*view.Page, error) {
 		return nil, fault.New(fault.NotFound, "%s has no such valid token", e.title())
 	}
 	t := all.Tokens[i]
+	selector := t.Name
+	if countNamed(all.Tokens, t.Name) > 1 {
+		selector = t.Id
+	}
 	form := &view.Form{
-		Buttons: []view.Submit{{Text: "Revoke token", Danger: true, Denial: r.denial("delete " + e.tokens() + "/" + t.Id)}}, Cancel: e.link("identities"),
-		Command: r.command("env token revoke %s --service %s --env %s", t.Id, e.service.id(), e.Name),
+		Buttons: []view.Submit{{Text: "Revoke token", Danger: true, Denial: r.denial("delete " + e.tokens() + "/" + t.Id)}}, Cancel: e.link("tokens"),
+		Command: r.command("env token revoke %s --service %s --env %s", selector, e.service.id(), e.Name),
 	}
 	r.submit(form, func() error {
-		return r.finish(r.delete(e.tokens()+"/"+t.Id), e.link("identities"), "Revoked the token %s of %s.", t.Name, e.title())
+		return r.finish(r.delete(e.tokens()+"/"+t.Id), e.link("tokens"), "Revoked the token %s of %s.", t.Name, e.title())
 	})
-	facts := view.Facts{}.With("Last use", lastUseOf(t)).With("Running", each(t.Running, view.Tag))
+	facts := view.Facts{}.With("Created", creationOf(t)).With("Last use", lastUseOf(t)).With("Running", each(t.Running, view.Tag))
 	effect := view.Paragraph{view.Text("Programs that run with this token keep their values, but get no changes and cannot start again.")}
 	return e.actionPage("Revoke the token " + t.Name).Add(view.NewCard("", facts, effect, form)), nil
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strings"
 
@@ -102,8 +103,8 @@ func (r *request) readConfig(e environment) (*conclavev1.GetResponse, error) {
 }
 
 func approvalElsewhere(e environment) error {
-	return fault.New(fault.Denied, "reading %s requires approval. Request it on the page of the secret %s. "+
-		"An approved read shows all literal values once, resolves no references, and creates no file.", e.title(), e.config().path())
+	return fault.New(fault.Denied, "reading %s requires approval. To request it, press \"Open the secret\" beside a variable. "+
+		"An approved read shows all literal values once, resolves no references, and creates no file.", e.title())
 }
 
 func (r *request) writeDenial(e environment) string {
@@ -134,7 +135,7 @@ func withService(handle func(*request, service) (*view.Page, error)) handler {
 		var checks []string
 		for _, e := range s.environments() {
 			c := e.config()
-			checks = append(checks, c.check("read", "data"), c.check("update", "data"), c.check("read", "metadata"), "read "+e.identities())
+			checks = append(checks, c.check("read", "data"), c.check("update", "data"), c.check("read", "metadata"), "read "+e.identities(), "read "+e.tokens())
 		}
 		r.prefetch(checks...)
 		return handle(r, s)
@@ -155,14 +156,22 @@ func withEnvironment(handle func(*request, environment) (*view.Page, error)) han
 // serviceFrame has the tabs of a service. They keep the selected environment.
 func (r *request) serviceFrame(s service) *view.Page {
 	selected := cmp.Or(r.query.Get("env"), s.preferred(environment.GetReadable).Name)
-	page := &view.Page{Title: s.id(), Path: true, Production: r.page != "services/show" && isProduction(selected), Crumbs: crumb("Services", "services"), Tabs: r.tabs([]destination{
+	tabs := []destination{
 		{"Variables", "services/show", ""},
 		{"History", "services/history", ""},
 		{"Rollout", "services/rollout", ""},
 		{"Previews", "services/previews", ""},
 		{"Readers", "services/readers", ""},
-		{"Identities", "services/identities", ""},
-	}, "service", s.id(), "env", selected)}
+	}
+	if slices.ContainsFunc(s.environments(), func(e environment) bool {
+		return !e.GetShared() && (r.may("read "+e.tokens()) || r.may("read "+e.identities()))
+	}) {
+		tabs = append(tabs, destination{"Service tokens", "services/tokens", ""}, destination{r.identitiesTitle(), "services/identities", ""})
+	}
+	page := &view.Page{
+		Title: s.id(), Path: true, Production: r.page != "services/show" && isProduction(selected),
+		Crumbs: crumb("Services", "services"), Tabs: r.tabs(tabs, "service", s.id(), "env", selected),
+	}
 	page.Tabs[0].Current = page.Tabs[0].Current || r.page == "services/variable"
 	return page
 }
@@ -202,13 +211,11 @@ func environmentTag(name string) view.Span {
 // environmentOf returns the environment whose variables a secret holds, if the editor can list
 // them.
 func (r *request) environmentOf(s *secret) (environment, bool) {
-	parts := strings.Split(s.name, "/")
-	if len(parts) != 4 || parts[3] != reference.Config || !r.may("read sys/variables") {
+	if path.Base(s.name) != reference.Config {
 		return environment{}, false
 	}
-	out, _ := read[conclavev1.ServiceVariables](r, "sys/variables/"+parts[0]+"/"+parts[1], nil) // otherwise it is an ordinary secret
-	e, err := service{out}.environment(parts[2])
-	return e, err == nil && e.Mount == s.mount && e.Unknown == "" && e.Readable
+	e, _, ok := r.variableAt(s.path())
+	return e, ok && e.Unknown == "" && e.Readable
 }
 
 func noAccess(e environment, denial string) view.Block {
@@ -223,7 +230,10 @@ func serviceReadersPage(r *request, e environment) (*view.Page, error) {
 	if e.Version == 0 {
 		return page.Add(view.NewCard("", view.Empty{Title: "No variables in " + e.Name + " yet", Text: "Readers appear after the first variable is set."})), nil
 	}
-	return page.Add(r.readersCard("Recent readers", e.config()), r.grantsCard(e.config())), nil
+	if page.Add(r.readersCard("Recent readers", e.config())); r.onlyTeamRoles {
+		return page.Add(r.peopleCard(e)), nil
+	}
+	return page.Add(r.grantsCard(e.config())), nil
 }
 
 // view lists the variables with their origins.

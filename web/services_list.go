@@ -17,7 +17,7 @@ func (r *request) services(in fields) (*conclavev1.ServiceList, error) {
 	return read[conclavev1.ServiceList](r, "sys/variables", in)
 }
 
-func (r *request) serviceTable(list *conclavev1.ServiceList) *view.Table {
+func serviceTable(list *conclavev1.ServiceList) *view.Table {
 	t := view.NewTable("Service", "Environments")
 	for _, listed := range list.Services {
 		s := service{listed}
@@ -27,7 +27,16 @@ func (r *request) serviceTable(list *conclavev1.ServiceList) *view.Table {
 		}
 		t.Add(view.Path(s.id()).To(s.link("show")), tags)
 	}
-	return t.Or("No services yet", "Create one, or ask an admin of your team for a role.", r.command("env init TEAM/NAME"))
+	return t.Or("No services yet", aboutServices, "")
+}
+
+const aboutServices = "A service keeps the variables of a program for each environment. An admin of a team creates it."
+
+// mayCreateService is true without teams, because a policy can allow it too.
+func mayCreateService(teams []*conclavev1.Team) bool {
+	return len(teams) == 0 || slices.ContainsFunc(teams, func(t *conclavev1.Team) bool {
+		return slices.ContainsFunc(t.Environments, (*conclavev1.TeamEnvironment).GetManageable)
+	})
 }
 
 func (r *request) servicesCard(list *conclavev1.ServiceList, failure error, teams []*conclavev1.Team) view.Block {
@@ -37,12 +46,9 @@ func (r *request) servicesCard(list *conclavev1.ServiceList, failure error, team
 			s := service{listed}
 			items = append(items, view.Item{Title: view.Cell{view.Path(s.id()).To(s.link("show")), view.Tag("shared set").If(s.Environments[0].GetShared())}, Aside: s.counts()})
 		}
-		mayCreate := len(teams) == 0 || slices.ContainsFunc(teams, func(t *conclavev1.Team) bool {
-			return slices.ContainsFunc(t.Environments, (*conclavev1.TeamEnvironment).GetManageable)
-		})
-		c.Actions = view.Cell{view.Button("All services", "services").If(list.NextAfter != nil), view.Button("New service", "services/new").If(mayCreate)}
+		c.Actions = view.Cell{view.Button("All services", "services").If(list.NextAfter != nil), view.Button("New service", "services/new").If(mayCreateService(teams))}
 		if failure == nil {
-			c.Add(orEmpty(items, "No services yet", "A service keeps the variables of a program for each environment. An admin of a team creates it."))
+			c.Add(orEmpty(items, "No services yet", aboutServices))
 		}
 		return failure
 	})
@@ -90,14 +96,18 @@ func servicesPage(r *request) (*view.Page, error) {
 	in, query := r.paging(), strings.TrimSpace(r.query.Get("q"))
 	in["variable"] = query
 	list, err := r.services(in)
-	t, notes := r.serviceTable(list), view.Notes(nil)
+	t, notes := serviceTable(list), view.Notes(nil)
 	if query != "" {
 		t, notes = matchTable(list)
 	}
-	page := &view.Page{Title: "Services", Actions: view.Cell{view.Button("New service", "services/new").Primary()}}
+	card, teams := r.teamsCard()
+	page := &view.Page{Title: "Services", Actions: view.Cell{
+		view.Button("Other secrets", "secrets").If(r.onlyTeamRoles && !r.isScripted() && r.hasOtherSecrets()),
+		view.Button("New service", "services/new").Primary().If(mayCreateService(teams.Teams) || teams.NextAfter != nil),
+	}}
 	return page.Add(view.Search{Action: "services", Query: query, Label: "Find a variable by name"}, view.Columns{
 		Main: []view.Block{view.Results{view.NewCard("", r.paged(t, list.GetNextAfter())), notes}},
-		Side: []view.Block{r.teamsCard()},
+		Side: []view.Block{card},
 	}), err
 }
 
@@ -162,6 +172,9 @@ func newServicePage(r *request) (*view.Page, error) {
 			{Name: "mount", Label: "KV mount", Mono: true, Help: "The default is that of the team, or else secret."},
 		},
 		Buttons: []view.Submit{{Text: "Create service"}}, Cancel: "services", Command: r.command("env init {team}/{name}{environments...?--env=}{mount?--mount=}"),
+	}
+	if r.onlyTeamRoles { // a role covers only the team's mount
+		form.More, form.Command = form.More[:1], strings.Replace(form.Command, "{mount?--mount=}", "", 1)
 	}
 	r.submit(form, func() error {
 		id := r.field("team") + "/" + r.field("name")

@@ -86,6 +86,44 @@ func TestGridTime(t *testing.T) {
 	t.Attr("figure", fmt.Sprintf("%.2f times (%v against %v)", many.Seconds()/few.Seconds(), many.Round(time.Millisecond), few.Round(time.Millisecond)))
 }
 
+// inTurns reports how much longer a page takes in the second of two worlds.
+func inTurns(t *testing.T, what string, pages [2]*document) {
+	const rounds = 41
+	var times [2][]time.Duration
+	for round := range 2 * rounds {
+		d := pages[round%2]
+		times[round%2] = append(times[round%2], d.get(d.Request.URL.String()).hasStatus(http.StatusOK).took)
+		slices.Sort(times[round%2])
+	}
+	few, many := times[0][rounds/2], times[1][rounds/2]
+	t.Attr("figure", fmt.Sprintf("%s: %.2f times (%v against %v)", what, many.Seconds()/few.Seconds(), many.Round(100*time.Microsecond), few.Round(100*time.Microsecond)))
+}
+
+func TestPageTimesWithManyTeams(t *testing.T) {
+	testsize.Bench(t)
+	t.Attr("target", "at most 2")
+	t.Attr("method", "two single-node clusters with 10 and 100 teams, each with two services and the same two admins, one of whom has another policy; "+
+		"the median of 41 alternating GETs over TLS on loopback")
+	var grids, mixedGrids, approvals [2]*document
+	for i, teams := range []int{10, 100} {
+		w := newWorld(t, 1)
+		w.addPerson("ada", "")
+		w.addPerson("max", allow("unused", "read"))
+		for n := range teams {
+			w.write(fmt.Sprint("sys/teams/team", n), fields{"admins": "ada,max"})
+			for _, name := range []string{"shop", "blog"} {
+				w.write(fmt.Sprintf("sys/services/team%d/%s", n, name), fields{})
+				w.write(fmt.Sprintf("sys/variables/team%d/%s/dev", n, name), fields{"set": []fields{{"name": "KEY", "value": rand.Text()}}})
+			}
+		}
+		const grid = "services/show?service=team0/shop"
+		grids[i], mixedGrids[i], approvals[i] = w.signIn("ada").get(grid).shows("KEY"), w.signIn("max").get(grid).shows("KEY"), w.asRoot().get("approvals").hides("notice bad")
+	}
+	inTurns(t, "a service, with only team roles", grids)
+	inTurns(t, "a service, with another policy too", mixedGrids)
+	inTurns(t, "an operator's Approvals", approvals)
+}
+
 func withSecrets(t *testing.T, n int) *world {
 	w := newWorld(t, 1).withExampleCompany()
 	batch := new(conclavev1.BatchWriteRequest)

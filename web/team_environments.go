@@ -38,7 +38,7 @@ func removeEnvironmentPage(r *request) (*view.Page, error) {
 	name, route := r.query.Get("env"), teamsPath+"/"+t.Name+"/remove-environment"
 	form := &view.Form{
 		Buttons: []view.Submit{{Text: "Review the removal"}}, Cancel: teamLink(t.Name), Command: r.command("team env remove %s %s", t.Name, name),
-		Blocks: []view.Block{view.Paragraph{view.Text("This removes " + name + " from every service, with its identities and roles. Its programs can no longer log in.")}},
+		Blocks: []view.Block{view.Paragraph{view.Text("This removes " + name + " from every service, with its service tokens and roles. Its programs can no longer log in.")}},
 	}
 	r.submit(form, func() error {
 		out, err := call[conclavev1.TeamEnvironmentChange](r, "write", route, fields{"environment": name, "dry_run": r.action() != "remove"})

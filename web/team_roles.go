@@ -14,14 +14,14 @@ import (
 
 var roleNames = []string{"viewer", "developer", "admin"}
 
-const aboutRoles = "A viewer reads values, a developer also changes them, and an admin also manages identities and members."
+const aboutRoles = "A viewer reads values, a developer also changes them, and an admin also manages service tokens and members."
 
 // roleForm starts with the present role of the member whom the URL names, so that changing a role
 // does not also change where it applies.
 func (r *request) roleForm(t *conclavev1.Team, managed []string) *view.Form {
 	form := &view.Form{
 		Fields: []view.Field{
-			{Name: "member", Label: "Login name", Placeholder: "NAME or METHOD:NAME", Required: true},
+			{Name: "member", Label: "Login name", Placeholder: r.term("sam", "NAME or METHOD:NAME"), Required: true},
 			{
 				Control: view.Select, Name: "role", Label: "Role", Value: "developer", Options: roleNames, Focus: r.query.Has("member"),
 				Help: aboutRoles,
@@ -91,7 +91,7 @@ func (r *request) setRole(t *conclavev1.Team, form *view.Form) error {
 		}
 		if digest := digestOf(in, plan.Targets); len(plan.Targets) > 0 && r.field("reviewed") != digest {
 			form.Review = &view.Review{
-				Title: "The role also reads what the service refers to", Blocks: []view.Block{view.Paragraph(each(plan.Targets, view.Path))},
+				Title: "The role also reads what the service refers to", Blocks: []view.Block{view.Paragraph(each(r.titlesOf(plan.Targets), view.Path))},
 				Fields: []view.Field{{Control: view.Hidden, Name: "reviewed", Value: digest}}, Button: "Give this access",
 			}
 			return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
-const teamsPath, groupOption = "sys/teams", "A group of the identity provider"
+const teamsPath, groupOption = "sys/teams", "A group from SSO or LDAP"
 
 func (r *request) teams(in fields) (*conclavev1.ListTeamsResponse, error) {
 	out, err := read[conclavev1.ListTeamsResponse](r, teamsPath, in)
@@ -21,9 +21,10 @@ func (r *request) teams(in fields) (*conclavev1.ListTeamsResponse, error) {
 
 func teamLink(name string) string { return link("services/team", "team", name) }
 
-func (r *request) teamsCard() view.Block {
+// teamsCard also returns the teams that it shows.
+func (r *request) teamsCard() (view.Block, *conclavev1.ListTeamsResponse) {
+	out, err := r.teams(fields{"after": r.query.Get("team"), "limit": pageSize})
 	return r.card("Teams", "", func(c *view.Card) error {
-		out, err := r.teams(fields{"after": r.query.Get("team"), "limit": pageSize})
 		var items view.Items
 		for _, t := range out.Teams {
 			var roles []string
@@ -36,10 +37,10 @@ func (r *request) teamsCard() view.Block {
 				Title: view.Cell{view.Text(t.Name)}, Detail: capitalize(strings.Join(roles, ", ")), Aside: view.Cell{view.Button("Members", teamLink(t.Name)).About("of " + t.Name)},
 			})
 		}
-		c.Add(orEmpty(items, "No teams", "An operator creates one with conclave team create."))
+		c.Add(orEmpty(items, "No teams", "An operator creates teams."))
 		c.Actions = view.Cell{view.Button("More teams", r.here("team", out.GetNextAfter())).If(out.GetNextAfter() != "")}
 		return err
-	})
+	}), out
 }
 
 // team returns the team that the URL names, and the environments whose members the person manages.
@@ -70,9 +71,12 @@ func teamPage(r *request) (*view.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	columns := view.Columns{Main: []view.Block{view.NewCard("", r.memberTable(t, managed)), r.environmentsCard(t)}}
+	var forms view.Columns
+	if environments := r.environmentsCard(t); environments != nil {
+		forms.Side = []view.Block{environments}
+	}
 	if len(managed) > 0 || r.posted() {
-		columns.Side = []view.Block{view.NewCard("Add a member or change a role", r.roleForm(t, managed))}
+		forms.Main = []view.Block{view.NewCard("Add a member or change a role", r.roleForm(t, managed))}
 	}
 	page := &view.Page{Title: "Members of " + t.Name, Lead: "Members see the names of their services' variables in every environment."}
 	page.Actions = view.Cell{
@@ -86,7 +90,7 @@ func teamPage(r *request) (*view.Page, error) {
 		}
 		page.Actions = append(page.Actions, view.Button("Invite", link("services/team/invite", "team", t.Name)).Primary().Unless(denial))
 	}
-	return page.Add(columns), nil
+	return page.Add(view.NewCard("", r.memberTable(t, managed)), forms), nil
 }
 
 // membersPage opens the person's team, or lists their teams.
@@ -96,7 +100,8 @@ func membersPage(r *request) (*view.Page, error) {
 		r.query.Set("team", out.Teams[0].Name)
 		return teamPage(r)
 	}
-	return &view.Page{Title: "Members", Blocks: []view.Block{r.teamsCard()}}, err
+	card, _ := r.teamsCard()
+	return &view.Page{Title: "Members", Blocks: []view.Block{card}}, err
 }
 
 // memberName omits the auth method of METHOD:NAME, unless another member has that name.

@@ -68,9 +68,9 @@ func gridPage(r *request, s service) (_ *view.Page, err error) {
 		t.Add(row...)
 	}
 	card := view.NewCard("Variables", t)
-	card.Note = "Credentials stay hidden. Revealing or comparing them is an audited read."
 	card.Actions = view.Cell{view.Post("Compare values", s.link("show"), "compare").If(len(t.Rows) > 0 && len(s.Environments) > 1)}
-	page := r.serviceFrame(s).Add(variableChips(s, "")).Add(warnings(unchecked)...).Add(s.failedRollouts()...).Add(card, r.unreadable(s), s.unknowns())
+	page := r.serviceFrame(s).Add(variableChips(s, "")).Add(warnings(unchecked)...).Add(s.failedRollouts()...).
+		Add(card, r.unreadable(s), append(s.unknowns(), "Credentials stay hidden. Revealing or comparing them is an audited read."))
 	page.Actions = r.gridActions(s)
 	return page, nil
 }
@@ -125,7 +125,7 @@ func (r *request) addStatuses(e environment) (unchecked []string) {
 	e.Roles, e.Rollout = assessed.Roles, assessed.Rollout
 	for _, a := range assessed.Variables {
 		if v := e.variable(a.Name); v != nil {
-			v.Status, v.Empty, v.Setting = a.Status, a.Empty, a.Setting
+			v.Status, v.Empty, v.Setting, v.Scheduled = a.Status, a.Empty, a.Setting, a.Scheduled
 		}
 	}
 	return nil
@@ -197,10 +197,16 @@ func (e environment) stateOf(v *conclavev1.VariableInfo) view.Span {
 		return view.Badge(view.Good, "Different")
 	case v.GetFrom() != "":
 		return view.Badge(view.Neutral, "Short-lived")
-	case v.Reference:
-		return badge("reference")
 	}
-	return view.Span{}
+	return sourceOf(v).If(e.Readable) // otherwise a schedule would look like a reference
+}
+
+// sourceOf is empty for a variable that stores its value itself.
+func sourceOf(v *conclavev1.VariableInfo) view.Span {
+	if v.GetScheduled() {
+		return view.Badge(view.Neutral, "Rotated")
+	}
+	return badge("reference").If(v.Reference)
 }
 
 // gapCell offers a promotion from the nearest earlier environment that has the variable.

@@ -33,7 +33,7 @@ func (r *request) changeForm(e environment, command string, controls ...view.Fie
 		Buttons: []view.Submit{{Text: "Review changes", Do: "review", Denial: r.saveDenial(e)}},
 	}
 	if e.Version == 0 {
-		form.More = []view.Field{{Name: "sensitivity", Label: "Sensitivity", Help: "A label for all variables of " + e.Name + ". Some mounts require it."}}
+		form.More = []view.Field{{Name: "sensitivity", Label: "Sensitivity", Help: "A label for all variables of " + e.Name + ". An operator can require it."}}
 		form.Command += sensitivityFlag
 	}
 	if r.proposes(e) {
@@ -156,7 +156,7 @@ func (r *request) consents(app string, plan *conclavev1.VariableChanges) (boxes 
 		}
 	}
 	if len(plan.Granted) > 0 {
-		ask("grant", "New access", "Let "+app+" read "+strings.Join(plan.Granted, ", "), "All identities of the app can then read every field of that secret, or use that role, until its last reference is removed.")
+		ask("grant", "New access", "Let "+app+" read "+strings.Join(r.titlesOf(plan.Granted), ", "), "All programs of the service can then read every field of that secret, or use that role, until its last reference is removed.")
 	}
 	if names := warnedOf(plan, "leaked"); names != nil {
 		ask("leaked", "Leaked value", "Use "+strings.Join(names, ", ")+" anyway", "")
@@ -181,7 +181,7 @@ func (r *request) saveChange(e environment, c change) error {
 		c.warnings = append(c.warnings, "hid "+plural(n, "new value")+" as credentials. An admin can mark a setting on the page of its variable.")
 	}
 	r.warn(append(c.warnings, out.Notes...))
-	return r.finish(nil, cmp.Or(c.next, e.service.link("show")), "%s: %s.", e.title(), summaryOf(out))
+	return r.finish(nil, cmp.Or(c.next, e.service.link("show")), "%s: %s.", e.title(), r.summaryOf(out))
 }
 
 func (r *request) warn(notes []string) {

@@ -41,7 +41,7 @@ type assignment struct {
 
 func editorPage(r *request, e environment) (*view.Page, error) {
 	page := r.serviceFrame(e.service).Add(variableChips(e.service, e.Name)).Add(warnings(r.addStatuses(e))...)
-	shared := path.Join(e.Mount, e.service.Owner, "shared", e.Name) + "/"
+	other := r.term("", " or ${"+path.Join(e.Mount, e.service.Owner, "shared", e.Name)+"/NAME#FIELD}")
 	page.Actions = view.Cell{view.Button("Download", e.link("download")).Unless(r.readDenial(e))}
 	form := r.changeForm(e, r.envCommand(e, "set NAME=VALUE --unset NAME"))
 	form.MoreTitle, form.More = "Paste a .env file", append([]view.Field{envFileField, expandField, skipField}, form.More...)
@@ -52,7 +52,7 @@ func editorPage(r *request, e environment) (*view.Page, error) {
 	denial := r.saveDenial(e)
 	help := view.Notes{
 		"Enter moves to the next value, and Shift-Enter adds a line. Ctrl-Enter reviews, and then saves one version. Revealing is an audited read.",
-		"A reference contains ${VARIABLE} or ${" + shared + "NAME#FIELD}; add |url inside the braces for a URL.",
+		"A reference contains ${VARIABLE}" + other + "; add |url inside the braces for a URL.",
 	}
 	if denial != "" {
 		help = view.Notes{"Revealing is an audited read."}
@@ -138,7 +138,7 @@ func (ed *editor) shownRows() []view.Variable {
 	}
 	for i, row := range ed.rows {
 		if v := ed.env.variable(row.Was.Name); v != nil {
-			ed.rows[i].About = view.Cell{badge(v.GetStatus()), view.Tag("file").If(v.GetFile()), view.Muted(layerNote(v)), view.Muted(v.GetNote())}
+			ed.rows[i].About = view.Cell{badge(v.GetStatus()), sourceOf(v).If(v.GetScheduled()), view.Tag("file").If(v.GetFile()), view.Muted(layerNote(v)), view.Muted(v.GetNote())}
 			ed.rows[i].Setting = v.Setting != nil && *v.Setting == row.Was.Value
 			if ed.rows[i].Placeholder = cmp.Or(v.GetFrom(), view.Masked().Text); v.GetEmpty() {
 				ed.rows[i].Placeholder = "empty"

@@ -14,6 +14,9 @@ func variableHistoryPage(r *request, e environment) (*view.Page, error) {
 	if check := e.config().check("read", "metadata"); !r.may(check) {
 		return page.Add(noAccess(e, r.denial(check))), nil
 	}
+	if r.posted() && r.onlyTeamRoles { // for the schedules
+		page.Add(warnings(r.addStatuses(e))...)
+	}
 	history, err := r.variableHistory(e)
 	all := history.Versions
 	if after, invalid := parseVersion(r.query.Get("after")); invalid == nil {
@@ -26,7 +29,7 @@ func variableHistoryPage(r *request, e environment) (*view.Page, error) {
 	if e.Readable {
 		show = show.Automatic()
 	}
-	page.Actions = view.Cell{show.If(!r.posted()), view.Button("Earlier values", e.config().link("versions")).If(e.Readable)}
+	page.Actions = view.Cell{show.If(!r.posted()), view.Button("Earlier values", e.config().link("versions")).If(e.Readable && !r.onlyTeamRoles)}
 	for _, v := range all[:min(len(all), pageSize)] {
 		page.Add(r.versionCard(e, v, "", v.Version == e.Version))
 	}
@@ -39,7 +42,14 @@ func variableHistoryPage(r *request, e environment) (*view.Page, error) {
 // versionCard offers to roll back one variable, or all for "".
 func (r *request) versionCard(e environment, v *conclavev1.VariableChanges, name string, current bool) view.Block {
 	version := fmt.Sprint(v.Version)
-	card := view.NewCard("Version "+version, changeView(v, nil)...)
+	card := view.NewCard("Version "+version, changeView(v, func(x *conclavev1.ChangeEntry, row *view.Change) {
+		if r.onlyTeamRoles {
+			row.Before.Text = e.withoutScheduledPaths(row.Before.Text)
+			if text := e.withoutScheduledPaths(row.After.Text); x.Reference && text != row.After.Text {
+				row.After.Text, row.Aside = text, nil
+			}
+		}
+	})...)
 	back := view.Button("Roll back", e.link("rollback", "key", name, "to", version)).About("to version " + version)
 	card.Note = originOf(v)
 	card.Actions = view.Cell{view.Time(v.Created), badge("current").If(current), back.If(!current && r.saveDenial(e) == "" && (name == "" || v.ValueVersion != nil))}

@@ -55,10 +55,10 @@ func inspectVariablePage(r *request, e environment) (*view.Page, error) {
 	default:
 		var d *conclavev1.VariableDetails
 		d, err = read[conclavev1.VariableDetails](r, "sys/variables/"+e.app()+"/variables/"+name, nil)
-		columns.Main = append(r.historyOf(e, name), audienceCard(d), placesCard(d), view.Notes(d.Omitted))
+		columns.Main = append(r.historyOf(e, name), r.audienceCard(d), r.placesCard(d), view.Notes(d.Omitted))
 		schedule = d.Rotation
 	}
-	if card := scheduleCard(schedule); card != nil {
+	if card := r.scheduleCard(schedule); card != nil {
 		columns.Main = slices.Insert(columns.Main, 0, card)
 		s := schedule.State
 		changesSoon := s.Step != "" && s.Failure == "" && (len(s.WaitingFor) == 0 || s.GetRollingOut())
@@ -73,7 +73,7 @@ func (r *request) aboutVariable(e environment, v *conclavev1.VariableInfo) view.
 	if v == nil {
 		return view.NewCard("About", view.Paragraph{view.Muted(capitalize(cmp.Or(e.Unknown, "not set in "+e.Name)) + ".")})
 	}
-	card := view.NewCard("About", view.Facts{}.With("Value", view.Mono(v.GetSetting())).With("Kind", view.Cell{view.Text(labelOf(v.GetKind())), badge("reference").If(v.Reference), view.Tag("file").If(v.GetFile())}).
+	card := view.NewCard("About", view.Facts{}.With("Value", view.Mono(v.GetSetting())).With("Kind", view.Cell{view.Text(labelOf(v.GetKind())), sourceOf(v).If(e.Readable), view.Tag("file").If(v.GetFile())}).
 		With("Shared set", v.GetSet()).With("Overrides", v.GetOverrides()).With("Issued by", view.Mono(v.GetFrom())).
 		With("First stored", view.Time(cmp.Or(v.Oldest, v.Changed))).With("Problem", v.GetProblem()).With("Note", v.GetNote()))
 	if !e.Readable {
@@ -109,16 +109,17 @@ func (r *request) historyOf(e environment, name string) (cards []view.Block) {
 	return append(cards, view.Notes(lines(capitalize(history.GetIncomplete()))))
 }
 
-func audienceCard(d *conclavev1.VariableDetails) view.Block {
+func (r *request) audienceCard(d *conclavev1.VariableDetails) view.Block {
 	t := view.NewTable("Name", "Host", "State", "Last seen").Or("No recorded readers", "", "")
 	for i, x := range slices.Concat(d.Outdated, d.Readers) {
 		state := view.Cell{view.Text(capitalize(x.State)), view.Badge(view.Warn, "Has an earlier value").If(i < len(d.Outdated)), badge("uncertain").If(x.Uncertain)}
-		t.Add(cmp.Or(x.GetPerson(), x.Name), x.Host, state, view.Time(x.Last))
+		t.Add(r.term(cmp.Or(loginName(x.GetPerson()), clientName(x.Name)), cmp.Or(x.GetPerson(), x.Name)), x.Host, state, view.Time(x.Last))
 	}
+	t.Rows = slices.CompactFunc(t.Rows, func(a, b []view.Cell) bool { return slices.EqualFunc(a, b, slices.Equal) }) // each source has its own list
 	return view.NewCard("Readers", t)
 }
 
-func placesCard(d *conclavev1.VariableDetails) view.Block {
+func (r *request) placesCard(d *conclavev1.VariableDetails) view.Block {
 	t := view.NewTable("Relation", "Place", "Status")
 	variable := func(service, environment, name string) view.Span {
 		return view.Text(service + " (" + environment + ") " + name).To(link("services/inspect", "service", service, "env", environment, "key", name))
@@ -128,6 +129,10 @@ func placesCard(d *conclavev1.VariableDetails) view.Block {
 			place := view.Path(p.Path + "#" + p.Field)
 			if p.Service != "" {
 				place = variable(p.Service, p.Environment, p.Field)
+			} else if r.onlyTeamRoles {
+				if e, name, ok := r.variableAt(p.Path); ok {
+					place = variable(e.service.id(), e.Name, name)
+				}
 			}
 			t.Add(relation, place, view.Cell{badge(p.Status), view.Muted("Can be a coincidence").If(p.Guessable)})
 		}

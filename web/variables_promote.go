@@ -25,17 +25,22 @@ func promotePage(r *request, to environment) (*view.Page, error) {
 	if from.Name == to.Name || len(from.Variables) == 0 {
 		return page.Add(view.NewCard("", view.Empty{Title: "Nothing to promote", Text: "Choose two different environments. The first must have variables."})), nil
 	}
-	groups := map[string][]string{}
+	page.Add(warnings(r.addStatuses(from))...)
+	groups, selected := map[string][]string{}, r.query["key"]
 	for _, name := range from.view().From(reference.FromService) {
 		label := "Replace in " + to.Name
 		if to.variable(name) == nil && to.Unknown == "" {
 			label = "Add to " + to.Name
 		}
 		groups[label] = append(groups[label], name)
+		if r.query.Has("all") && !from.variable(name).GetScheduled() { // each environment has its own schedule
+			selected = append(selected, name)
+		}
 	}
+	page.Actions = view.Cell{view.Button("Select all", r.here("all", "1")), view.Button("Select none", r.here("all", "", "key", "")).If(selected != nil)}
 	form := r.changeForm(to, r.envCommand(from, "promote {names...} --to %s", to.Name))
 	for _, label := range slices.Sorted(maps.Keys(groups)) {
-		form.Fields = append(form.Fields, view.Field{Control: view.Checks, Name: "names", Label: label, Options: groups[label], Checked: r.query["key"]})
+		form.Fields = append(form.Fields, view.Field{Control: view.Checks, Name: "names", Label: label, Options: groups[label], Checked: selected})
 	}
 	form.Buttons[0].Denial = cmp.Or(r.saveDenial(to), r.readDenial(from))
 	r.submit(form, func() error {

@@ -17,14 +17,14 @@ func (e environment) schedulePath(name string) string {
 }
 
 // scheduleCard returns nil without a schedule.
-func scheduleCard(status *conclavev1.ScheduleStatus) view.Block {
+func (r *request) scheduleCard(status *conclavev1.ScheduleStatus) view.Block {
 	s := status.GetSchedule()
 	if s == nil {
 		return nil
 	}
 	period := "On request"
 	if status.State.Rotator == nil {
-		period = "Stopped, or replaced by a policy"
+		period = "Stopped, or replaced by an operator"
 	} else if s.EverySeconds != 0 {
 		period = "Every " + duration(s.EverySeconds)
 	}
@@ -44,7 +44,7 @@ func scheduleCard(status *conclavev1.ScheduleStatus) view.Block {
 	if warnings := status.Check.GetWarnings(); len(warnings) > 0 {
 		facts = facts.With("Warnings", each(warnings, view.Detail))
 	}
-	return view.NewCard("Rotation", append(facts, rotationFacts(status.State)...))
+	return view.NewCard("Rotation", append(facts, r.rotationFacts(status.State)...))
 }
 
 func proofOf(s *conclavev1.RotationState) view.Cell {
@@ -102,14 +102,14 @@ func rotateVariablePage(r *request, e environment) (*view.Page, error) {
 	case "sql":
 		setup, err := call[conclavev1.ScheduleSetup](r, "write", route+"/setup", fields{})
 		sql := view.Code{Label: "An administrator runs this once on the primary", Text: setup.GetSql(), Secret: true}
-		return page.Add(view.NewCard("Prepare the database", sql), scheduleCard(status)), err
+		return page.Add(view.NewCard("Prepare the database", sql), r.scheduleCard(status)), err
 	case "preview-rotation", "rotate":
 		page.Lead = "The rotation uses the saved schedule."
 		form.Fields, form.More = []view.Field{{Control: view.Checks, Name: "compromised", Label: "Leak", Options: []string{"The value has leaked: allow no grace period"}}}, nil
 		form.Buttons[0] = view.Submit{Text: "Preview again", Do: "preview-rotation"}
 	}
 	r.submit(form, func() error { return r.submitSchedule(page, form, route, back, name) })
-	return page.Add(view.NewCard("", form), scheduleCard(status)), err
+	return page.Add(view.NewCard("", form), r.scheduleCard(status)), err
 }
 
 func (r *request) scheduleActions(status *conclavev1.ScheduleStatus) view.Cell {
@@ -167,7 +167,7 @@ func scheduleForm() *view.Form {
 		},
 		More: []view.Field{
 			{Name: "at", Label: "Start at", Placeholder: "0 3 * * SUN", Mono: true, Help: "A cron schedule for later rotations."},
-			{Name: "identity", Label: "Worker identity", Help: "The identity of the worker's app that takes the steps."},
+			{Name: "identity", Label: "Worker login", Help: "The ID of the login with which the worker takes the steps, if it has several."},
 			{Name: "id_variable", Label: "ID variable", Mono: true, Help: "A variable that changes with the value, such as an access key ID or a username."},
 			{Name: "previous_variable", Label: "Previous value", Mono: true, Help: "For random, a variable that gets the previous key."},
 		},

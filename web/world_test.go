@@ -141,14 +141,18 @@ func (w *world) withToken(token string) *client.Client {
 	return clienttest.Connect(w.T, config)
 }
 
-// addPerson creates a user, an entity and a policy of one name, and logs in.
+// addPerson creates a user and an entity, and logs in. Any rules become a policy of the same name.
 func (w *world) addPerson(name, rules string) *client.Client {
 	w.Helper()
 	if w.read("sys/auth")["userpass/"] == nil {
 		w.write("sys/auth/userpass", fields{"type": "userpass"})
 	}
-	w.write("sys/policies/acl/"+name, fields{"policy": rules})
-	w.write("auth/userpass/users/"+name, fields{"password": w.password, "token_policies": name})
+	user := fields{"password": w.password}
+	if rules != "" {
+		w.write("sys/policies/acl/"+name, fields{"policy": rules})
+		user["token_policies"] = name
+	}
+	w.write("auth/userpass/users/"+name, user)
 	entity := w.write("identity/entity", fields{"name": name})["id"]
 	w.write("identity/entity-alias", fields{"name": name, "canonical_id": entity, "mount_accessor": w.read("sys/auth/userpass")["accessor"]})
 	w.tokens[name] = w.callAs(w.withToken(""), "write", "auth/userpass/login/"+name, fields{"password": w.password})["client_token"].(string)

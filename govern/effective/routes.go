@@ -85,8 +85,12 @@ func (s *Store) readWhat(_ context.Context, call *engine.Call, in *conclavev1.Ac
 	return g.what(in)
 }
 
-func (s *Store) readCrossings(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.AccessCrossings, error) {
+func (s *Store) readCrossings(_ context.Context, call *engine.Call, in *conclavev1.AccessCrossingsRequest) (*conclavev1.AccessCrossings, error) {
 	v := state.Whole(call.Tx).View
+	if in.ExceptionsOnly {
+		all, err := Exceptions(v, call.Now)
+		return &conclavev1.AccessCrossings{Exceptions: all}, err
+	}
 	g, err := s.Graph(v, call.Now)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -43,6 +44,9 @@ func (s *Store) start(ctx context.Context, call *engine.Call, in *conclavev1.Sta
 	if err != nil {
 		return nil, err
 	}
+	if !slices.ContainsFunc(reviewers, func(a *conclavev1.Approver) bool { return a.Group || !isStarter(a, caller) }) {
+		return nil, fault.New(fault.Invalid, "you cannot sign off a review that you start; add another reviewer")
+	}
 	due := call.Now.Add(cmp.Or(time.Duration(in.DueSeconds)*time.Second, usualDue))
 	e := &entry{tx: tx, now: call.Now, AccessReviewRecord: &peerv1.AccessReviewRecord{Author: twoperson.Of(caller), Reviewers: reviewers}}
 	e.Review = &conclavev1.AccessReview{
@@ -60,6 +64,12 @@ func (s *Store) start(ctx context.Context, call *engine.Call, in *conclavev1.Sta
 	tx.Put(fence, new(engine.Record))
 	call.Audit("review", e.Review.Id)
 	return e.describe(), cmp.Or(e.save(), s.announce(e, "review.started"))
+}
+
+// isStarter also recognizes the name in a certificate without an entity, as a sign-off does.
+func isStarter(person *conclavev1.Approver, c *access.Caller) bool {
+	name := person.Name[strings.IndexByte(person.Name, ':')+1:]
+	return twoperson.Includes([]*conclavev1.Approver{person}, c) || c.Entity == nil && access.IsCertificate(c.Record) && strings.EqualFold(name, c.Name)
 }
 
 func (e *entry) noteScope(g *effective.Graph) error {

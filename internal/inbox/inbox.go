@@ -201,7 +201,7 @@ func acceptances(read Reader, in map[string]any) (items []Item, next string, err
 
 func accessExceptions(read Reader, _ map[string]any) (items []Item, next string, err error) {
 	out := new(conclavev1.AccessCrossings)
-	err = read("sys/access/crossings", nil, out)
+	err = read("sys/access/crossings", map[string]any{"exceptions_only": true}, out)
 	for _, e := range out.Exceptions {
 		if e.ApprovedBy == "" {
 			items = append(items, Item{Access, e.Id, e.RequestedBy, e.Identity + " in " + strings.Join(e.Environments, ", "), e.Reason, "sys/access/exceptions/" + e.Id + "/approve"})

@@ -328,6 +328,7 @@ func (s *Store) credential(ctx context.Context, call *engine.Call, in *conclavev
 		return nil, err
 	}
 	r.recordIssuer(a)
+	call.Narrate("issued a credential for the machine login %s of %s", IdentityID(a), titleOf(r.id))
 	if a.Identity == appRole {
 		return r.secretID(a, in.TtlSeconds)
 	}

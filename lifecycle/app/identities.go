@@ -129,6 +129,7 @@ func (s *Store) removeIdentity(ctx context.Context, call *engine.Call, in *concl
 	if !in.DryRun {
 		r.auditChanges(policiesOf(a))
 	}
+	call.Narrate("removed the machine login %s of %s", IdentityID(a), titleOf(r.id))
 	return &conclavev1.AppDetails{App: a, Changes: r.changes}, r.saveWithout(a)
 }
 

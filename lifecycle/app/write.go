@@ -47,6 +47,9 @@ func (s *Store) write(ctx context.Context, call *engine.Call, in *conclavev1.Wri
 	if err != nil {
 		return nil, err
 	}
+	if r.named != "" {
+		call.Narrate("saved the machine login %s of %s", r.named, titleOf(r.id))
+	}
 	out, err := r.details(a)
 	if err == nil && in.DryRun { // a RoleID from a dry run would be wrong
 		out.Snippet, out.RoleId = "", ""

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -47,6 +47,16 @@ func (a *Ages) Of(p reference.Place, field string) (since time.Time, status stri
 	return since, MostSevere(x.notes()...), nil
 }
 
+// IsScheduled reports whether a schedule rotates a field.
+func (a *Ages) IsScheduled(p reference.Place, field string) (bool, error) {
+	s, err := a.Query.Open(p, 0)
+	if err != nil {
+		return false, err
+	}
+	x, err := a.load(s.Record)
+	return err == nil && x != nil && Changes(x.schedule, field) && !x.schedule.Stopped, err
+}
+
 // MostSevere returns the first of ageStatuses that is among the statuses, or "".
 func MostSevere(statuses ...string) string {
 	for _, status := range ageStatuses {
@@ -77,14 +87,14 @@ func (a *Ages) load(record string) (*secret, error) {
 	return a.secrets[record], err
 }
 
-// overdueVariables names none unless the caller can read them.
+// overdueVariables also covers the fields of other secrets. It names none unless the caller can read them.
 func (x *secret) overdueVariables(q *variables.Query) (names []string, err error) {
 	p := reference.Place{Mount: strings.TrimSuffix(x.Path, "/"+x.Name), Path: x.Name}
-	if x.Own.Class != conclavev1.Class_CLASS_VARIABLES || x.Version == 0 || x.Deleted || !x.isOverdue() || q.MayRead(p) != nil {
+	if x.Kind != engine.KindSecret || x.Version == 0 || x.Deleted || !x.isOverdue() || q.MayRead(p) != nil {
 		return nil, nil
 	}
 	s, err := q.Open(p, 0)
-	if err != nil {
+	if err != nil || s.Info == nil { // raw bytes have no fields
 		return nil, err
 	}
 	ages := Ages{Query: q}

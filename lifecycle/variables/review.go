@@ -88,6 +88,20 @@ func (x review) checkConflicts() error {
 	return fault.New(fault.Conflict, "somebody has changed %s in %s since the proposal; deny it, and ask for a new one", strings.Join(x.plan.conflicts, ", "), x.plan.config)
 }
 
+// obstacleOf is checkConflicts for the proposer, who may be unable to read the values.
+func (r *request) obstacleOf(p approval.Proposal) *string {
+	c, err := r.find(r.call.Param("environment"))
+	if err != nil || p.Proposed.GetInput() == nil || !r.maySeeNames(c) { // the proposal can still be withdrawn
+		return nil
+	}
+	present, err := r.load(c, 0)
+	changed := slices.DeleteFunc(namesIn(p.Proposed.Input), func(name string) bool { return bytes.Equal(present[name].digest(), p.Proposed.Replaces[name]) })
+	if err != nil || len(changed) == 0 {
+		return nil
+	}
+	return new("somebody has changed " + strings.Join(changed, ", ") + " since the proposal, so it cannot be applied; withdraw it, and propose the change again")
+}
+
 func (r *request) planReview(*conclavev1.ReadProposalRequest) (review, error) {
 	return r.planProposal(true, false)
 }
@@ -103,6 +117,7 @@ func (s *Store) readProposal(_ context.Context, call *engine.Call, in *conclavev
 	}
 	if p.IsProposer(r.caller) {
 		out.Changes = p.Proposed.GetInput()
+		out.Obstacle = r.obstacleOf(p)
 	}
 	x, err := r.planReview(in)
 	if err == nil {

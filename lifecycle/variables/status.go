@@ -175,6 +175,11 @@ func (s *Store) assess(ages *rotation.Ages, v reference.Variable, running map[st
 		if err != nil {
 			return nil, err
 		}
+		if scheduled, err := ages.IsScheduled(source.Place, source.Field); err != nil {
+			return nil, err
+		} else if scheduled {
+			info.Scheduled = &scheduled
+		}
 		if trouble.Status == "" || found.Status == "leaked" {
 			trouble = found
 		}

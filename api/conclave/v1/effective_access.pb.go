@@ -577,6 +577,51 @@ func (x *AccessCrossing) GetException() *AccessException {
 	return nil
 }
 
+type AccessCrossingsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Returns only the exceptions, which requires no evaluation of policies.
+	ExceptionsOnly bool `protobuf:"varint,1,opt,name=exceptions_only,json=exceptionsOnly,proto3" json:"exceptions_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *AccessCrossingsRequest) Reset() {
+	*x = AccessCrossingsRequest{}
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessCrossingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessCrossingsRequest) ProtoMessage() {}
+
+func (x *AccessCrossingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessCrossingsRequest.ProtoReflect.Descriptor instead.
+func (*AccessCrossingsRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_effective_access_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AccessCrossingsRequest) GetExceptionsOnly() bool {
+	if x != nil {
+		return x.ExceptionsOnly
+	}
+	return false
+}
+
 // AccessCrossings lists the identities that reach across environments.
 type AccessCrossings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -592,7 +637,7 @@ type AccessCrossings struct {
 
 func (x *AccessCrossings) Reset() {
 	*x = AccessCrossings{}
-	mi := &file_conclave_v1_effective_access_proto_msgTypes[6]
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +649,7 @@ func (x *AccessCrossings) String() string {
 func (*AccessCrossings) ProtoMessage() {}
 
 func (x *AccessCrossings) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_effective_access_proto_msgTypes[6]
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +662,7 @@ func (x *AccessCrossings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessCrossings.ProtoReflect.Descriptor instead.
 func (*AccessCrossings) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_effective_access_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_effective_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AccessCrossings) GetCrossings() []*AccessCrossing {
@@ -666,7 +711,7 @@ type AccessException struct {
 
 func (x *AccessException) Reset() {
 	*x = AccessException{}
-	mi := &file_conclave_v1_effective_access_proto_msgTypes[7]
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +723,7 @@ func (x *AccessException) String() string {
 func (*AccessException) ProtoMessage() {}
 
 func (x *AccessException) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_effective_access_proto_msgTypes[7]
+	mi := &file_conclave_v1_effective_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +736,7 @@ func (x *AccessException) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessException.ProtoReflect.Descriptor instead.
 func (*AccessException) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_effective_access_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_effective_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AccessException) GetIdentity() string {
@@ -805,7 +850,9 @@ const file_conclave_v1_effective_access_proto_rawDesc = "" +
 	"\fenvironments\x18\x03 \x03(\tB\x04\xa8\xb2\x19\x01R\fenvironments\x12 \n" +
 	"\bexamples\x18\x04 \x03(\tB\x04\xa8\xb2\x19\x01R\bexamples\x12$\n" +
 	"\radministrator\x18\x05 \x01(\bR\radministrator\x12:\n" +
-	"\texception\x18\x06 \x01(\v2\x1c.conclave.v1.AccessExceptionR\texception\"\xb1\x01\n" +
+	"\texception\x18\x06 \x01(\v2\x1c.conclave.v1.AccessExceptionR\texception\"A\n" +
+	"\x16AccessCrossingsRequest\x12'\n" +
+	"\x0fexceptions_only\x18\x01 \x01(\bR\x0eexceptionsOnly\"\xb1\x01\n" +
 	"\x0fAccessCrossings\x129\n" +
 	"\tcrossings\x18\x01 \x03(\v2\x1b.conclave.v1.AccessCrossingR\tcrossings\x12<\n" +
 	"\n" +
@@ -837,25 +884,26 @@ func file_conclave_v1_effective_access_proto_rawDescGZIP() []byte {
 	return file_conclave_v1_effective_access_proto_rawDescData
 }
 
-var file_conclave_v1_effective_access_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_conclave_v1_effective_access_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_conclave_v1_effective_access_proto_goTypes = []any{
-	(*AccessGrant)(nil),           // 0: conclave.v1.AccessGrant
-	(*AccessWhoRequest)(nil),      // 1: conclave.v1.AccessWhoRequest
-	(*AccessWho)(nil),             // 2: conclave.v1.AccessWho
-	(*AccessWhatRequest)(nil),     // 3: conclave.v1.AccessWhatRequest
-	(*AccessWhat)(nil),            // 4: conclave.v1.AccessWhat
-	(*AccessCrossing)(nil),        // 5: conclave.v1.AccessCrossing
-	(*AccessCrossings)(nil),       // 6: conclave.v1.AccessCrossings
-	(*AccessException)(nil),       // 7: conclave.v1.AccessException
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*AccessGrant)(nil),            // 0: conclave.v1.AccessGrant
+	(*AccessWhoRequest)(nil),       // 1: conclave.v1.AccessWhoRequest
+	(*AccessWho)(nil),              // 2: conclave.v1.AccessWho
+	(*AccessWhatRequest)(nil),      // 3: conclave.v1.AccessWhatRequest
+	(*AccessWhat)(nil),             // 4: conclave.v1.AccessWhat
+	(*AccessCrossing)(nil),         // 5: conclave.v1.AccessCrossing
+	(*AccessCrossingsRequest)(nil), // 6: conclave.v1.AccessCrossingsRequest
+	(*AccessCrossings)(nil),        // 7: conclave.v1.AccessCrossings
+	(*AccessException)(nil),        // 8: conclave.v1.AccessException
+	(*timestamppb.Timestamp)(nil),  // 9: google.protobuf.Timestamp
 }
 var file_conclave_v1_effective_access_proto_depIdxs = []int32{
 	0, // 0: conclave.v1.AccessWho.grants:type_name -> conclave.v1.AccessGrant
 	0, // 1: conclave.v1.AccessWhat.grants:type_name -> conclave.v1.AccessGrant
-	7, // 2: conclave.v1.AccessCrossing.exception:type_name -> conclave.v1.AccessException
+	8, // 2: conclave.v1.AccessCrossing.exception:type_name -> conclave.v1.AccessException
 	5, // 3: conclave.v1.AccessCrossings.crossings:type_name -> conclave.v1.AccessCrossing
-	7, // 4: conclave.v1.AccessCrossings.exceptions:type_name -> conclave.v1.AccessException
-	8, // 5: conclave.v1.AccessException.expires:type_name -> google.protobuf.Timestamp
+	8, // 4: conclave.v1.AccessCrossings.exceptions:type_name -> conclave.v1.AccessException
+	9, // 5: conclave.v1.AccessException.expires:type_name -> google.protobuf.Timestamp
 	6, // [6:6] is the sub-list for method output_type
 	6, // [6:6] is the sub-list for method input_type
 	6, // [6:6] is the sub-list for extension type_name
@@ -878,7 +926,7 @@ func file_conclave_v1_effective_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_effective_access_proto_rawDesc), len(file_conclave_v1_effective_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

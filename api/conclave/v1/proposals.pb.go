@@ -192,7 +192,9 @@ type VariableProposal struct {
 	// Its ID, state, proposer, reason and reviewers, and whether the caller can apply it. The state "used" means applied.
 	Request *ApprovalRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	// The difference for a reviewer, or the input for the proposer. Absent for others, and after the proposal has ended.
-	Changes       *VariableChanges `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`
+	Changes *VariableChanges `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`
+	// For the proposer, which variables somebody has changed since, so that the proposal cannot be applied. Otherwise absent.
+	Obstacle      *string `protobuf:"bytes,3,opt,name=obstacle,proto3,oneof" json:"obstacle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (x *VariableProposal) GetChanges() *VariableChanges {
 	return nil
 }
 
+func (x *VariableProposal) GetObstacle() string {
+	if x != nil && x.Obstacle != nil {
+		return *x.Obstacle
+	}
+	return ""
+}
+
 var File_conclave_v1_proposals_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_proposals_proto_rawDesc = "" +
@@ -255,10 +264,12 @@ const file_conclave_v1_proposals_proto_rawDesc = "" +
 	"\fbase_version\x18\x01 \x01(\rH\x00R\vbaseVersion\x88\x01\x01\x12\x14\n" +
 	"\x05grant\x18\x02 \x01(\bR\x05grant\x12\x1e\n" +
 	"\acomment\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01R\acommentB\x0f\n" +
-	"\r_base_version\"\x82\x01\n" +
+	"\r_base_version\"\xb6\x01\n" +
 	"\x10VariableProposal\x126\n" +
 	"\arequest\x18\x01 \x01(\v2\x1c.conclave.v1.ApprovalRequestR\arequest\x126\n" +
-	"\achanges\x18\x02 \x01(\v2\x1c.conclave.v1.VariableChangesR\achangesB\x7f\n" +
+	"\achanges\x18\x02 \x01(\v2\x1c.conclave.v1.VariableChangesR\achanges\x12%\n" +
+	"\bobstacle\x18\x03 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\bobstacle\x88\x01\x01B\v\n" +
+	"\t_obstacleB\x7f\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0eProposalsProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"
 
 var (
@@ -303,6 +314,7 @@ func file_conclave_v1_proposals_proto_init() {
 	file_conclave_v1_options_proto_init()
 	file_conclave_v1_variables_proto_init()
 	file_conclave_v1_proposals_proto_msgTypes[2].OneofWrappers = []any{}
+	file_conclave_v1_proposals_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1280,7 +1280,7 @@ type RotationWhy struct {
 	State *RotationState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// The policies that select the secret, starting with the one that applies.
 	Policies []*RotationWhy_Candidate `protobuf:"bytes,2,rep,name=policies,proto3" json:"policies,omitempty"`
-	// The variables that are older than the policy allows, if the caller can read the secret.
+	// The variables or fields that are older than the policy allows, if the caller can read the secret.
 	OverdueVariables []string `protobuf:"bytes,3,rep,name=overdue_variables,json=overdueVariables,proto3" json:"overdue_variables,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

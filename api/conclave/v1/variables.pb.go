@@ -1485,7 +1485,9 @@ type VariableInfo struct {
 	// True if this entry is an included shared set, and no variable. Otherwise absent.
 	Inclusion *bool `protobuf:"varint,43,opt,name=inclusion,proto3,oneof" json:"inclusion,omitempty"`
 	// The value of a setting that is no reference or file. Only the route for settings returns it.
-	Setting       *string `protobuf:"bytes,44,opt,name=setting,proto3,oneof" json:"setting,omitempty"`
+	Setting *string `protobuf:"bytes,44,opt,name=setting,proto3,oneof" json:"setting,omitempty"`
+	// True if a schedule rotates its value. Present only beside kind.
+	Scheduled     *bool `protobuf:"varint,45,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1637,6 +1639,13 @@ func (x *VariableInfo) GetSetting() string {
 		return *x.Setting
 	}
 	return ""
+}
+
+func (x *VariableInfo) GetScheduled() bool {
+	if x != nil && x.Scheduled != nil {
+		return *x.Scheduled
+	}
+	return false
 }
 
 // IncludedSets are the shared sets that an environment of a service includes.
@@ -1828,7 +1837,7 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\arollout\x18) \x01(\v2\x14.conclave.v1.RolloutR\arollout\x12\x1b\n" +
 	"\x06shared\x18* \x01(\bH\x01R\x06shared\x88\x01\x01B\r\n" +
 	"\v_proposableB\t\n" +
-	"\a_shared\"\xdf\x05\n" +
+	"\a_shared\"\x90\x06\n" +
 	"\fVariableInfo\x12\x18\n" +
 	"\x04name\x18\x01 \x01(\tB\x04\xa8\xb2\x19\x01R\x04name\x12\x1d\n" +
 	"\x04kind\x18\x14 \x01(\tB\x04\xa8\xb2\x19\x01H\x00R\x04kind\x88\x01\x01\x12!\n" +
@@ -1847,7 +1856,8 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\toverrides\x18* \x01(\tB\x04\xa8\xb2\x19\x01H\tR\toverrides\x88\x01\x01\x12!\n" +
 	"\tinclusion\x18+ \x01(\bH\n" +
 	"R\tinclusion\x88\x01\x01\x12#\n" +
-	"\asetting\x18, \x01(\tB\x04\x88\xb2\x19\x01H\vR\asetting\x88\x01\x01B\a\n" +
+	"\asetting\x18, \x01(\tB\x04\x88\xb2\x19\x01H\vR\asetting\x88\x01\x01\x12!\n" +
+	"\tscheduled\x18- \x01(\bH\fR\tscheduled\x88\x01\x01B\a\n" +
 	"\x05_kindB\t\n" +
 	"\a_statusB\n" +
 	"\n" +
@@ -1863,7 +1873,9 @@ const file_conclave_v1_variables_proto_rawDesc = "" +
 	"\n" +
 	"_inclusionB\n" +
 	"\n" +
-	"\b_setting\"(\n" +
+	"\b_settingB\f\n" +
+	"\n" +
+	"_scheduled\"(\n" +
 	"\fIncludedSets\x12\x18\n" +
 	"\x04sets\x18\x01 \x03(\tB\x04\xa8\xb2\x19\x01R\x04setsB\x7f\n" +
 	"\x1cio.github.conclavesecrets.v1B\x0eVariablesProtoP\x01Z?github.com/conclave-secrets/conclave/api/conclave/v1;conclavev1\xaa\x02\vConclave.V1b\x06proto3"

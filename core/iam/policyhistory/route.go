@@ -25,9 +25,29 @@ import (
 func Domain() domain.Domain {
 	return domain.Domain{
 		Records: engine.Declare(engine.RestoreWithCluster, prefix+"*"),
-		Sys:     engine.Administering(impact.Neutral, engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read)),
-		Tidy:    []domain.Search{{Job: "retention", Every: time.Minute, Find: outdated, WhileHeld: true}},
+		Sys: engine.Administering(impact.Neutral,
+			engine.Handle(engine.Read, "policies/history/*", "list the versions of a policy, or read one with its changes", read),
+			engine.Handle(engine.List, "policies/history", "list the deleted policies that have a history", listDeleted)),
+		Tidy: []domain.Search{{Job: "retention", Every: time.Minute, Find: outdated, WhileHeld: true}},
 	}
+}
+
+func listDeleted(_ context.Context, call *engine.Call, in *conclavev1.NamesRequest) (*conclavev1.NameList, error) {
+	v := state.Whole(call.Tx).View
+	var names []string
+	for record := range v.Scan(prefix, "") {
+		if name := nameOf(record); v.RevisionOf(access.PoliciesPrefix+name) == 0 && name != access.Default {
+			names = append(names, name)
+		}
+	}
+	names = access.Sorted(names)
+	return engine.ListNames(in, func(yield func(string, *engine.Index) bool) {
+		for _, name := range names {
+			if name > in.After && !yield(name, nil) {
+				return
+			}
+		}
+	}), nil
 }
 
 // checkReadable applies the restrictions on reading a policy to its history, which has the same

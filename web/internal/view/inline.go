@@ -33,6 +33,8 @@ type Span struct {
 	Do string
 	// Denial disables a button, and says why.
 	Denial string
+	// InForm makes Do submit the form around the button.
+	InForm bool
 }
 
 // Cell is a sequence of spans.
@@ -134,6 +136,12 @@ func (s Span) Production() Span { return s.with("production") }
 
 func (s Span) with(class string) Span {
 	s.Class += " " + class
+	return s
+}
+
+// WithinForm makes a button send the fields of its form, so that the next page can keep them.
+func (s Span) WithinForm() Span {
+	s.InForm = true
 	return s
 }
 

@@ -48,6 +48,8 @@ type Frame struct {
 	Base, Self        string
 	Caller, Namespace string
 	Sections          []Link
+	// Search is the page that replaces the palette in a browser without scripts.
+	Search string
 	// Flash confirms the previous action, and Warnings are the server's.
 	Flash    string
 	Warnings []string

@@ -166,7 +166,7 @@ func rotationWhy() *cobra.Command {
 			if err := cli.Call(c, "read", "sys/rotation/why/"+cli.TrimSlash(args[0]), nil, &out); err != nil {
 				return err
 			}
-			text := cli.Sections{append(out.State.facts(), [2]string{"Overdue variables", strings.Join(out.Variables, ", ")})}
+			text := cli.Sections{append(out.State.facts(), [2]string{"Overdue fields", strings.Join(out.Variables, ", ")})}
 			if len(out.Policies) == 0 {
 				text = append(text, cli.Line("No rotation policy selects this secret."))
 			} else {
