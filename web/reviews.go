@@ -29,7 +29,7 @@ func startReviewPage(r *request) (*view.Page, error) {
 	form := &view.Form{
 		Fields: []view.Field{
 			{Name: "owner", Label: "Owner", Required: true, Focus: true, Mono: true, Help: "A team, or the owner label of other secrets."},
-			{Name: "reviewers", Label: "Reviewers", Placeholder: "sam, group:security", Required: true, Help: "Separate them with commas. Another person than you signs off the review."},
+			{Name: "reviewers", Label: "Reviewers", Placeholder: "sam, group:security", Required: true, Help: "Separate them with commas. Someone other than you must sign off the review."},
 			{Control: view.Select, Name: "due", Label: "Due in", Value: "14d", Options: []string{"7d", "14d", "30d", "90d"}},
 			attemptField(),
 		},

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/fault"
@@ -110,7 +112,7 @@ func (r *request) unreadable(s service) view.Block {
 	if names == nil {
 		return nil
 	}
-	return view.Notice{Tone: view.Neutral, Text: "In " + strings.Join(names, " and ") + ", you see which variables are set, but not their values or leaks.", Actions: view.Cell{request}}
+	return view.Notice{Tone: view.Neutral, Text: "In " + english.WordSeries(names, "and") + ", you see which variables are set, but not their values or leaks.", Actions: view.Cell{request}}
 }
 
 // addStatuses asks a readable environment, because the service's route resolves no variables.

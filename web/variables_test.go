@@ -44,7 +44,7 @@ func TestTeamRolesReachTheirPages(t *testing.T) {
 
 	add := lead.get(orders).follow("Identities").follow("Add identity").follow("Server certificate")
 	added := add.submit("Add identity")
-	add.submit("Add identity").shows("this ID exists")
+	add.submit("Add identity").shows("This ID exists")
 	added.submit("Issue credential").shows("shown only once").submit("Remove identity", "confirm", "cert").shows("No identities in dev")
 }
 

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -38,16 +39,19 @@ func (s *Policies) Denial(v *state.View, by *Caller, q policy.Question, reason p
 	if s.MissingRole == nil || !isHome || reason != policy.NoRule && reason != policy.NotGranted {
 		return details
 	}
-	role := s.MissingRole(v, by, policy.Question{Path: q.Path, Capability: q.Capability, Now: q.Now})
-	switch isMember := by.HasOnlyTeamRoles(v); {
-	case isMember && role != "":
-		return role
-	case isMember:
-		return "your team roles do not allow this" + advice.AskAnOperator
-	case role != "":
+	q = policy.Question{Path: q.Path, Capability: q.Capability, Now: q.Now}
+	if by.HasOnlyTeamRoles(v) {
+		return s.MemberDenial(v, by, q)
+	}
+	if role := s.MissingRole(v, by, q); role != "" {
 		return role + "; " + details
 	}
 	return details
+}
+
+// MemberDenial is Denial for a caller who is known to have only team roles, and no rule for a request.
+func (s *Policies) MemberDenial(v *state.View, by *Caller, q policy.Question) string {
+	return cmp.Or(s.MissingRole(v, by, q), "your team roles do not allow this"+advice.AskAnOperator)
 }
 
 // Lacks is Denial for a handler that has found a capability missing.

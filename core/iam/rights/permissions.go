@@ -38,7 +38,7 @@ func (s *Store) permissions(ctx context.Context, call *engine.Call, in *conclave
 		out.OnlyTeamRoles = new(true)
 	}
 	for _, check := range in.Checks {
-		denial, needsApproval, err := s.denial(ctx, id, from, call, check)
+		denial, needsApproval, err := s.denial(ctx, id, from, call, check, out.GetOnlyTeamRoles())
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func (s *Store) briefly(id *access.Caller, v *state.View, q policy.Question, det
 	return strings.TrimSuffix(s.access.Denial(v, id, q, id.ACL.Decide(&q).Reason, details), "; "+details)
 }
 
-func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call *engine.Call, check string) (why string, needsApproval bool, _ error) {
+func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call *engine.Call, check string, isMember bool) (why string, needsApproval bool, _ error) {
 	word, path, _ := strings.Cut(check, " ")
 	capability, v := policy.ParseCapability(word), state.Whole(call.Tx).View
 	if !slices.Contains(ofRequests[:], capability) {
@@ -73,12 +73,18 @@ func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call
 	case t.Route.Sudo:
 		needed += " and sudo"
 	}
-	switch why, needsApproval, err := s.decide(id, call, &conclavev1.WhyRequest{Capability: word, Path: from + path}); {
-	case err != nil:
+	deciding, err := s.mounts.Question(id.ACL, s.request(id, from+path, call).resolve(capability), nil)
+	if err != nil {
 		return "", false, err
-	case why.Allowed:
+	}
+	q := policy.Question{Path: from + path, Capability: capability, Now: call.Now}
+	switch d := id.ACL.Decide(&deciding.Question); {
+	case d.Allowed && !id.IsDisabled():
+	case isMember && from == "" && s.access.MissingRole != nil && (d.Reason == policy.NoRule || d.Reason == policy.NotGranted):
+		return s.access.MemberDenial(v, id, q), false, nil
 	case id.May(policy.Read, "sys/policies/why-self", call.Now):
-		return s.briefly(id, v, policy.Question{Path: from + path, Capability: capability, Now: call.Now}, why.Explanation), needsApproval, nil
+		// Explain would search all of the caller's rules, for each entry of a menu.
+		return s.briefly(id, v, q, id.ACL.Reason(&deciding.Question)), d.Reason == policy.ApprovalRequired, nil
 	default:
 		return fmt.Sprintf("no policy allows %s on %q", needed, path), false, nil
 	}

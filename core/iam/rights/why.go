@@ -25,25 +25,18 @@ func (s *Store) whyOther(_ context.Context, call *engine.Call, in *conclavev1.Wh
 }
 
 func (s *Store) explain(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (*conclavev1.WhyResponse, error) {
-	out, _, err := s.decide(id, call, in)
-	return out, err
-}
-
-// decide explains a decision, and reports whether the request only lacks the approval of a control
-// group.
-func (s *Store) decide(id *access.Caller, call *engine.Call, in *conclavev1.WhyRequest) (_ *conclavev1.WhyResponse, needsApproval bool, _ error) {
 	capability := policy.ParseCapability(in.Capability)
 	if capability == 0 {
-		return nil, false, fault.New(fault.Invalid, "specify a capability: create, read, update, patch, delete, list, scan, sudo or stale")
+		return nil, fault.New(fault.Invalid, "specify a capability: create, read, update, patch, delete, list, scan, sudo or stale")
 	}
 	if err := engine.CheckPath(in.Path); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	r := s.request(id, in.Path, call)
 	request := r.resolve(capability)
 	deciding, err := s.mounts.Question(id.ACL, request, nil)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	q := &deciding.Question
 	d := id.ACL.Decide(q)
@@ -66,5 +59,5 @@ func (s *Store) decide(id *access.Caller, call *engine.Call, in *conclavev1.WhyR
 	if id.IsDisabled() {
 		out.Allowed, out.Explanation = false, "the entity is disabled, so nothing is allowed; otherwise: "+out.Explanation
 	}
-	return out, d.Reason == policy.ApprovalRequired, nil
+	return out, nil
 }
