@@ -40,7 +40,8 @@ func (r *request) attentionCard(services *conclavev1.ServiceList) view.Block {
 			if r.onlyTeamRoles && limit < pageSize { // the search would show them as paths
 				more = view.Button("Show more", link(".", "all", "1"))
 			}
-			if err = cmp.Or(err, failure); int(found.Total) > limit && !slices.Contains(c.Actions, more) {
+			err = cmp.Or(err, failure)
+			if int(found.Total) > limit && !slices.Contains(c.Actions, more) {
 				c.Actions = append(c.Actions, more)
 			}
 		}

@@ -38,7 +38,8 @@ func (r *request) readerTable(readers, stopped []*conclavev1.Readers_Reader, cur
 	add := func(c *conclavev1.Readers_Reader, states ...view.Span) {
 		name, place, kind := cmp.Or(c.GetPerson(), c.Name, c.Id), strings.TrimSpace(c.Host+" "+c.Instance), c.Kind
 		if r.onlyTeamRoles {
-			if name, place = cmp.Or(loginName(c.GetPerson()), clientName(c.Name)), c.Host; kind != "person" {
+			name, place = cmp.Or(loginName(c.GetPerson()), clientName(c.Name)), c.Host
+			if kind != "person" {
 				kind = "program"
 			}
 		}

@@ -26,8 +26,8 @@ func (r *request) term(ofTeams, ofOperators string) string {
 // pathInService matches MOUNT/TEAM/SERVICE/ENVIRONMENT/NAME.
 var pathInService = lazyregexp.New(`^(.+)/([^/]+/[^/]+)/([^/]+)/([^/]+)$`)
 
-// variableAt returns the variable whose value a secret stores, as after a schedule has moved it. The
-// name is empty for the secret that has all variables of the environment.
+// variableAt returns the variable whose value a secret stores, as after a schedule has moved it.
+// The name is empty for the secret that has all variables of the environment.
 func (r *request) variableAt(at string) (e environment, name string, ok bool) {
 	m := pathInService.FindStringSubmatch(at)
 	if m == nil || !r.may("read sys/variables") {
@@ -106,7 +106,8 @@ func (r *request) peopleCard(e environment) view.Block {
 		team, err := read[conclavev1.Team](r, teamsPath+"/"+e.service.Owner, nil)
 		t, listed := view.NewTable("Member", "Role"), map[string]bool{}
 		for _, m := range team.Members {
-			if m.Environment == e.Name && !m.Expired && !m.Disabled && cmp.Or(m.Service, e.service.Name) == e.service.Name {
+			applies := m.Environment == e.Name && cmp.Or(m.Service, e.service.Name) == e.service.Name
+			if applies && !m.Expired && !m.Disabled {
 				t.Add(view.Cell{view.Text(memberName(team, m.Name)), badge("group").If(m.Group)}, roleCell(m))
 				listed[loginName(m.Name)] = true
 			}
@@ -130,8 +131,9 @@ func (r *request) peopleCard(e environment) view.Block {
 func othersIn(grants []*conclavev1.AccessGrant, e environment) (names []string) {
 	own, role := "app."+strings.ReplaceAll(e.app(), "/", "."), "team."+e.service.Owner+"."+e.Name+"."
 	for _, g := range grants {
+		isUnlimitedRole := strings.HasPrefix(g.Policy, role) && slices.Contains(roleNames, g.Policy[len(role):])
 		switch kind, name, _ := strings.Cut(g.Identity, ":"); {
-		case g.Indirect, g.Policy == own, strings.HasPrefix(g.Policy, role) && slices.Contains(roleNames, g.Policy[len(role):]):
+		case g.Indirect, g.Policy == own, isUnlimitedRole:
 		case generatedName.MatchString(g.Policy):
 			names = append(names, clientName(g.Policy))
 		case kind == "token":

@@ -31,8 +31,11 @@ func (w *world) withTeam() *client.Client {
 	w.callAs(ada, "write", "sys/services/web/shop", fields{})
 	for environment, level := range map[string]string{"dev": "debug", "staging": "info", "prod": "warn"} {
 		set := []fields{
-			{"name": "DATABASE_URL", "value": "postgres://shop:" + rand.Text() + "@db/shop"}, {"name": "LOG_LEVEL", "value": level}, {"name": "PORT", "value": "3000"},
-			{"name": "SESSION_KEY", "value": fmt.Sprintf("%x", rand.Text()[:16])}, {"name": "STRIPE_KEY", "value": rand.Text()},
+			{"name": "DATABASE_URL", "value": "postgres://shop:" + rand.Text() + "@db/shop"},
+			{"name": "LOG_LEVEL", "value": level},
+			{"name": "PORT", "value": "3000"},
+			{"name": "SESSION_KEY", "value": fmt.Sprintf("%x", rand.Text()[:16])},
+			{"name": "STRIPE_KEY", "value": rand.Text()},
 		}
 		if environment != "prod" {
 			set = append(set, fields{"name": "WEBHOOK_SECRET", "value": rand.Text()})

@@ -36,7 +36,8 @@ func (c *Caller) HasOnlyTeamRoles(v *state.View) bool {
 // Audit records and "policy why" have them in any case.
 func (s *Policies) Denial(v *state.View, by *Caller, q policy.Question, reason policy.Reason, details string) string {
 	isHome := v.Namespace() == by.Namespace
-	if s.MissingRole == nil || !isHome || reason != policy.NoRule && reason != policy.NotGranted {
+	lacksRule := reason == policy.NoRule || reason == policy.NotGranted
+	if s.MissingRole == nil || !isHome || !lacksRule {
 		return details
 	}
 	q = policy.Question{Path: q.Path, Capability: q.Capability, Now: q.Now}
@@ -49,7 +50,8 @@ func (s *Policies) Denial(v *state.View, by *Caller, q policy.Question, reason p
 	return details
 }
 
-// MemberDenial is Denial for a caller who is known to have only team roles, and no rule for a request.
+// MemberDenial is Denial for a caller who is known to have only team roles, and no rule for a
+// request.
 func (s *Policies) MemberDenial(v *state.View, by *Caller, q policy.Question) string {
 	return cmp.Or(s.MissingRole(v, by, q), "your team roles do not allow this"+advice.AskAnOperator)
 }

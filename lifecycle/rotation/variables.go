@@ -87,10 +87,12 @@ func (a *Ages) load(record string) (*secret, error) {
 	return a.secrets[record], err
 }
 
-// overdueVariables also covers the fields of other secrets. It names none unless the caller can read them.
+// overdueVariables also covers the fields of other secrets. It names none unless the caller can
+// read them.
 func (x *secret) overdueVariables(q *variables.Query) (names []string, err error) {
 	p := reference.Place{Mount: strings.TrimSuffix(x.Path, "/"+x.Name), Path: x.Name}
-	if x.Kind != engine.KindSecret || x.Version == 0 || x.Deleted || !x.isOverdue() || q.MayRead(p) != nil {
+	hasValue := x.Kind == engine.KindSecret && x.Version != 0 && !x.Deleted
+	if !hasValue || !x.isOverdue() || q.MayRead(p) != nil {
 		return nil, nil
 	}
 	s, err := q.Open(p, 0)

@@ -78,9 +78,11 @@ func (s *Store) denial(ctx context.Context, id *access.Caller, from string, call
 		return "", false, err
 	}
 	q := policy.Question{Path: from + path, Capability: capability, Now: call.Now}
-	switch d := id.ACL.Decide(&deciding.Question); {
+	d := id.ACL.Decide(&deciding.Question)
+	lacksRole := isMember && from == "" && (d.Reason == policy.NoRule || d.Reason == policy.NotGranted)
+	switch {
 	case d.Allowed && !id.IsDisabled():
-	case isMember && from == "" && s.access.MissingRole != nil && (d.Reason == policy.NoRule || d.Reason == policy.NotGranted):
+	case lacksRole && s.access.MissingRole != nil:
 		return s.access.MemberDenial(v, id, q), false, nil
 	case id.May(policy.Read, "sys/policies/why-self", call.Now):
 		// Explain would search all of the caller's rules, for each entry of a menu.
