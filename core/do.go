@@ -154,16 +154,12 @@ func (c *call) read(ctx context.Context) outcome {
 
 // write computes the request on the leader's newest state and commits it, again after each
 // conflict. It does not verify the leadership first, because the commit does. A result that commits
-// nothing lacks that proof, so it is computed again after a verification.
+// nothing lacks that proof, so it needs a verification, and is computed again unless it has
+// succeeded on the verified state.
 func (c *call) write(ctx context.Context) outcome {
 	writer := c.core.writers.Writer()
 	defer writer.Leave()
 	for leadershipVerified := false; ; {
-		if leadershipVerified {
-			if _, _, err := c.core.node.View(ctx); err != nil {
-				return c.complete(nil, c.reject(ctx, err))
-			}
-		}
 		// Read the state before the time. The commit proves that no term has begun since this
 		// state, and a term's time is set before its first state.
 		s := c.core.cfg.FSM.State() // step 3
@@ -182,8 +178,14 @@ func (c *call) write(ctx context.Context) outcome {
 		}
 		if a.err != nil && !a.commitOnError || !a.tx.Changed() {
 			if !leadershipVerified {
+				newest, _, err := c.core.node.View(ctx)
+				if err != nil {
+					return c.complete(nil, c.reject(ctx, err))
+				}
 				leadershipVerified = true
-				continue
+				if newest != s || a.err != nil { // the node may only now have begun to serve
+					continue
+				}
 			}
 			writer.Leave()
 			if a.err == nil && a.isResumed() {
@@ -217,6 +219,7 @@ func (c *call) write(ctx context.Context) outcome {
 		claim.Drop()
 		if err == nil && !verdict.Committed() {
 			if err = writer.Wait(ctx); err == nil {
+				leadershipVerified = false
 				continue
 			}
 		}

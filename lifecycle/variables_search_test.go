@@ -210,7 +210,7 @@ func TestASearchOpensEachUnrelatedSetOnce(t *testing.T) {
 			opened.Add(1)
 		}
 	})
-	for name, want := range map[string]int64{"inspect": 15, "leaked": 15, "name": 15, "offboard": 60} { // for writers and copies, in both runs of a dry run
+	for name, want := range map[string]int64{"inspect": 15, "leaked": 15, "name": 15, "offboard": 30} { // for writers and copies
 		searches[name](s) // the inventory opens each set at first
 		opened.Store(0)
 		searches[name](s)

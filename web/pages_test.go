@@ -62,7 +62,9 @@ func TestEveryPage(t *testing.T) {
 	b.inspect("sign-in")
 	b.click("Token").press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
 	missing := web.Pages()
-	for _, d := range w.signIn("admin").crawl(1, tour...) {
+	// Only an order in force links to these pages.
+	order := pluck(w.read("sys/breakglass/orders")["orders"], "statement")[0].(fields)["id"].(string)
+	for _, d := range w.signIn("admin").crawl(1, slices.Concat(tour, []string{"breakglass/lift?id=" + order, "breakglass/accept?id=" + order})...) {
 		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
 		missing = slices.DeleteFunc(missing, func(page string) bool { return page == name })
 		b.open(d.Request.URL.String())
