@@ -63,7 +63,7 @@ func TestEveryPage(t *testing.T) {
 	b.click("Token").press(w.tokens["admin"] + kb.Enter).sees("What needs attention")
 	missing := web.Pages()
 	// Only an order in force links to these pages.
-	order := pluck(w.read("sys/breakglass/orders")["orders"], "statement")[0].(fields)["id"].(string)
+	order := w.read("sys/breakglass/orders")["orders"].([]any)[0].(fields)["statement"].(fields)["id"].(string)
 	for _, d := range w.signIn("admin").crawl(1, slices.Concat(tour, []string{"breakglass/lift?id=" + order, "breakglass/accept?id=" + order})...) {
 		name := pageName(d.hasStatus(http.StatusOK).hides("notice bad").Request.URL.Path)
 		missing = slices.DeleteFunc(missing, func(page string) bool { return page == name })
