@@ -162,13 +162,11 @@ func countRules(policies []*policy.Policy) (n int) {
 
 // RulesWithin counts the rules of all policies in a namespace but one. Those that format 1 has
 // stored count once they are written again.
-func RulesWithin(v *state.View, but string) (n int) {
-	for path, x := range v.Scan(PoliciesPrefix, "") {
-		if path != PoliciesPrefix+but {
-			n += int(x.Version)
-		}
+func RulesWithin(v *state.View, but string) int {
+	if x := v.Index(PoliciesPrefix + but); x != nil {
+		return v.Rules() - int(x.Version)
 	}
-	return n
+	return v.Rules()
 }
 
 // ACL makes one of the policies of an identity, its entity and groups and, if there is one, of a

@@ -19,10 +19,13 @@ const (
 const recordCost = 512
 
 // held are bytes by owner, and by the prefix of a namespace. No owner begins like one, and the root
-// namespace is "".
+// namespace is "". The key of a namespace's policies has the number of their rules.
 type held struct{ *btree.Map[string, int64] }
 
 func (h held) count(at *home, path string, it *item, sign int64) {
+	if strings.HasPrefix(path, marked[Policies]) {
+		h.add(rulesKey(at), sign*int64(it.index.Version))
+	}
 	if !strings.HasPrefix(path, CubbyholesPrefix) && !strings.HasPrefix(path, WrappedPrefix) {
 		return
 	}
@@ -30,6 +33,16 @@ func (h held) count(at *home, path string, it *item, sign int64) {
 	if it.index.Owner != "" {
 		h.add(it.index.Owner, sign*it.size())
 	}
+}
+
+func rulesKey(at *home) string { return "\x00rules\x00" + at.prefix }
+
+// Rules returns the sum of the versions in the index of the namespace's policies, which are their
+// numbers of rules.
+func (v *View) Rules() int {
+	v.DependOnPrefix(marked[Policies])
+	n, _ := v.held.Get(rulesKey(v.home))
+	return int(n)
 }
 
 func (h held) add(whose string, bytes int64) {

@@ -34,7 +34,7 @@ func setVariables(s *site) (string, error) {
 			fmt.Sprintf(`{"name": "DATABASE_URL", "value": "postgres://s$i:%s@127.0.0.1/s$i"}, {"name": "PORT", "value": "8080"}`, rand.Text()),
 		}
 		for i := range 9 {
-			variables = append(variables, fmt.Sprintf(`{"name": "OPTION_%d", "value": "choice-%[1]d"}`, i))
+			variables = append(variables, fmt.Sprintf(`{"name": "UPSTREAM_%d_PORT", "value": "900%[1]d"}`, i))
 		}
 		steps = append(steps, write("sys/variables/t$tens/s$i/"+environment, `{"set": [`+strings.Join(variables, ",")+`]}`))
 	}

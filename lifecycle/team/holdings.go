@@ -103,17 +103,18 @@ func (r *request) offeredBy(m *mount.Mount) (names []string) {
 	return names
 }
 
-// eachToken visits the stored tokens that have not expired.
+// eachToken visits the entity and the policies of each stored token that has not expired.
 func (r *request) eachToken(visit func(path string, t *peerv1.TokenRecord)) error {
-	for path, x := range r.tx.View.Scan(token.Prefix, "") {
-		if x.Gone || !access.Lives(x, r.call.Now) {
+	t := new(peerv1.TokenRecord)
+	fields := state.FieldsOf(t, "entity_id", "policies")
+	for record := range r.tx.View.Sweep(token.Prefix) {
+		if !access.Lives(record.Index, r.call.Now) {
 			continue
 		}
-		t, err := state.Read(r.unguarded(), path, new(peerv1.TokenRecord))
-		if err != nil {
+		if err := record.Decode(t, fields); err != nil {
 			return err
 		}
-		visit(path, t)
+		visit(record.Path, t)
 	}
 	return nil
 }
