@@ -26,10 +26,10 @@ func TestRulesOfANamespaceFollowItsPolicies(t *testing.T) {
 		for i := range n {
 			text += fmt.Sprintf("path \"secret/data/%d\" { capabilities = [\"read\"] }\n", i)
 		}
-		if n == 0 {
-			s.Op(engine.Delete, "sys/policies/acl/"+name, "")
-		} else {
+		if n > 0 {
 			s.Policy(name, text)
+		} else if rules[name] > 0 {
+			s.Op(engine.Delete, "sys/policies/acl/"+name, "")
 		}
 		total, rules[name] = total+n-rules[name], n
 		if all, others := rulesWithout(""), rulesWithout(name); all != total || others != total-n {
