@@ -153,3 +153,16 @@ func TestTeamMembersAreDeniedWithoutPathsAndPolicies(t *testing.T) {
 	o.expect(denial(service{&scenario.Stage{Stage: *o.Person("gus", "other", "default")}}, prodConfig), "no policy allows read")
 	o.expect(o.Must(engine.Read, "sys/internal/ui/permissions", checks), "!only_team_roles")
 }
+
+func TestAScheduleCanBeSavedAgainAfterARename(t *testing.T) {
+	s := newService(t)
+	const random = `{"rotator": "random", "every": "30d"}`
+	s.setText("SESSION_KEY", firstKey)
+	s.Write(rotations+"SESSION_KEY/schedule", random)
+	s.Rejects(engine.Write, dev, rename("SESSION_KEY", "COOKIE_KEY"), "env schedule SESSION_KEY --service web/orders --env dev --stop")
+	s.Op(engine.Delete, rotations+"SESSION_KEY/schedule", "")
+	s.Write(dev, "%s", rename("SESSION_KEY", "COOKIE_KEY"))
+	s.Write(rotations+"COOKIE_KEY/schedule", random)
+	s.Write(rotations+"COOKIE_KEY", `{}`)
+	s.Rejects(engine.Write, dev, `{"unset": "COOKIE_KEY"}`, "env schedule COOKIE_KEY")
+}

@@ -150,7 +150,7 @@ func TestEditorSaysWhatHappens(t *testing.T) {
 	dana.get(devEditor).shows("You cannot save", "Reveal all").hides("Add variable")
 	lead.get("members").submit("Set role", "member", "dana", "environments", "staging").shows("dana is still viewer in dev")
 	w.setVariables("prod", fields{"A": "1"})
-	dana.get(orders).follow("prod").review("Name of A", "B").shows("which lead can give you").hides("no policy allows")
+	dana.get(orders).follow("prod").review("Name of A", "B").shows("from A", "Propose for prod")
 }
 
 func TestVariableEditsLoseNothing(t *testing.T) {

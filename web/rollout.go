@@ -39,7 +39,7 @@ func rolloutPage(r *request, e environment) (*view.Page, error) {
 	if len(out.Programs) == 0 {
 		return page, nil
 	}
-	t := view.NewTable("Host", "Status", "Observation", "Last report")
+	t := view.NewTable("Host", "Status", "Detail", "Last report")
 	for _, p := range out.Programs {
 		t.Add(view.Cell{view.Mono(p.Host), view.Detail(p.Instance)}, badge(p.Status), view.Text(capitalize(p.Detail)), view.Time(p.Reported))
 	}

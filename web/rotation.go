@@ -114,7 +114,7 @@ func (r *request) rotationFacts(s *conclavev1.RotationState) view.Facts {
 	}
 	return view.Facts{}.With("Status", statuses).With("Policy", r.term("", s.Policy)).With("Last changed", view.Time(cmp.Or(s.Oldest, s.Rotated))).
 		With("Due", view.Time(s.Due)).With("Next automatic rotation", view.Time(s.Planned)).With("Expires", view.Time(s.Expires)).
-		With("Rotator", s.GetRotator()).With("Last proof", proofOf(s)).
+		With(r.term("Rotated with", "Rotator"), s.GetRotator()).With("Last proof", proofOf(s)).
 		With("Returning to", s.GetReturningTo()).With("Step", s.Step).With("Old value valid until", view.Date(s.FormerUntil)).With("Waiting for", each(s.WaitingFor, view.Detail)).With("Failure", s.Failure).
 		With("Obstacle", s.Obstacle).With("Warning", s.Warning).With("Paused because", s.Pause.GetReason()).With("Exception", s.Exception.GetReason())
 }

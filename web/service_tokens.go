@@ -74,7 +74,7 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 			{Name: "ttl", Label: "Valid for", Placeholder: "90d", Mono: true, Help: "At most 366d. The token cannot be renewed."},
 			attemptField(),
 		},
-		More:    []view.Field{{Name: "addresses", Label: "Address of the cluster", Placeholder: "HOST:443", Mono: true, Help: "Where the service reaches the gRPC port."}},
+		More:    []view.Field{{Name: "addresses", Label: "Address of the cluster", Placeholder: "HOST:443", Mono: true, Help: "Where the service reaches the server, if not at port 8210."}},
 		Command: r.command("env token create --service %s --env %s --name {name}{ttl?--ttl=}{addresses?--addr=}", e.service.id(), e.Name),
 	}
 	var created *conclavev1.ServiceToken

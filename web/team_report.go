@@ -86,7 +86,7 @@ func (r *request) reportBlocks(report *conclavev1.MemberReport) []view.Block {
 	if len(reads) > 0 {
 		blocks = append(blocks, view.NewCard(accessreport.StillReads, warningItems(reads)))
 	}
-	blocks = append(blocks, view.NewCard("What remains", orEmpty(warningItems(other), "Nothing else was found", "")), view.Notes(prefixed("Not covered: ", report.NotCovered)))
+	blocks = append(blocks, view.NewCard("What remains", orEmpty(warningItems(other), "Nothing else was found", "")), view.Notes(prefixed("Not covered: ", r.inTeamWords(report.NotCovered))))
 	var steps []view.Block
 	for _, s := range accessreport.Steps(report) {
 		steps = append(steps, view.Code{Label: s.Heading, Text: r.addressed(strings.Join(s.Commands, "\n"))})

@@ -9,6 +9,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/teamwords"
 	"github.com/conclave-secrets/conclave/web/internal/view"
 )
 
@@ -48,6 +49,13 @@ func (r *request) variableAt(at string) (e environment, name string, ok bool) {
 }
 
 var variablesPath = lazyregexp.New(`^.+/data/([^/]+/[^/]+/[^/]+)/` + reference.Config + `$`)
+
+func (r *request) inTeamWords(sentences []string) (all []string) {
+	for _, text := range sentences {
+		all = append(all, r.term(teamwords.Titles(text), text))
+	}
+	return all
+}
 
 // titlesOf names the paths that a role or a service may read.
 func (r *request) titlesOf(paths []string) (all []string) {

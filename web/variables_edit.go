@@ -293,6 +293,7 @@ func (ed *editor) assignmentOf(row view.Variable) (assignment, error) {
 	if row.File != row.Was.File || renamed && row.Was.Name != "" && row.File != ed.env.variable(row.Name).GetFile() {
 		v.File = &row.File
 	}
+	changesNameOrFile := v.Renames != "" || !renamed && v.File != nil
 	switch {
 	case row.Name == "":
 		return v, fault.New(fault.Invalid, "a row has no name; enter one, or undo the row")
@@ -305,7 +306,7 @@ func (ed *editor) assignmentOf(row view.Variable) (assignment, error) {
 	case v.Reference && row.Value != "" && !strings.Contains(row.Value, "${"):
 		return v, fault.New(fault.Invalid, "%s has the type Reference, but no ${...}; select the type Text to store this value", row.Name)
 	case row.Empty, row.Value != "", row.Was.Value != "": // the person has entered the value, or has cleared the revealed one
-	case row.Type == row.Was.Type && (v.Renames != "" || !renamed && v.File != nil):
+	case row.Type == row.Was.Type && changesNameOrFile:
 		v.KeepValue, v.Reference = true, false
 	default:
 		stored, err := ed.stored()

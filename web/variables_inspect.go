@@ -55,7 +55,7 @@ func inspectVariablePage(r *request, e environment) (*view.Page, error) {
 	default:
 		var d *conclavev1.VariableDetails
 		d, err = read[conclavev1.VariableDetails](r, "sys/variables/"+e.app()+"/variables/"+name, nil)
-		columns.Main = append(r.historyOf(e, name), r.audienceCard(d), r.placesCard(d), view.Notes(d.Omitted))
+		columns.Main = append(r.historyOf(e, name), r.audienceCard(d), r.placesCard(d), view.Notes(r.inTeamWords(d.Omitted)))
 		schedule = d.Rotation
 	}
 	if card := r.scheduleCard(schedule); card != nil {

@@ -159,7 +159,7 @@ func scheduleForm() *view.Form {
 	return &view.Form{
 		Fields: []view.Field{
 			{Name: "every_seconds", Label: "Rotate every", Placeholder: "30d", Focus: true, Help: "Without a period, the value is rotated only on request."},
-			{Name: "rotator", Label: "Rotator", Help: "Leave it blank for a database URL. Enter random for a key that no other system knows, or the name of a script."},
+			{Name: "rotator", Label: "Rotate with", Help: "Leave it blank for a database URL. Enter random for a key that no other system knows, or the name of a script."},
 			{Name: "worker", Label: "Worker", Placeholder: "TEAM/SERVICE", Help: "For a script, the service that runs conclave rotation serve."},
 			{Control: view.Area, Name: "arguments", Label: "Arguments", Mono: true, Help: "One NAME=VALUE on each line. They must not be secret."},
 			{Name: "follow", Label: "Following variables", Mono: true, Help: "Other variables with which a program logs in to the database account, separated by commas."},

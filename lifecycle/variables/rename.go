@@ -105,10 +105,11 @@ func (r *request) carryAnnotations(p *change, in *conclavev1.ChangeVariablesRequ
 		moved := &conclavev1.AnnotateVariableRequest{Variable: name, Note: new(old.GetNote())}
 		p.moved = append(p.moved, moved)
 		wasCredential := k.hasCredential(old.Name, p.before[old.Name])
-		switch wouldBeCredential := k.hasCredential(name, p.after[name]); {
-		case k.declaresCredential(old.Name), wasCredential && !wouldBeCredential && p.kept[name]:
+		nameChangesKind := p.kept[name] && wasCredential != k.hasCredential(name, p.after[name])
+		switch {
+		case k.declaresCredential(old.Name), nameChangesKind && wasCredential:
 			p.credentials = append(p.credentials, name)
-		case k[old.Name] != "" && k[name] != k[old.Name], !wasCredential && wouldBeCredential && p.kept[name]:
+		case k[old.Name] != "" && k[name] != k[old.Name], nameChangesKind:
 			if !r.may(policy.Update, p.in("metadata")) {
 				r.notes = append(r.notes, fmt.Sprintf("%s is not declared a setting, as that requires the admin role; an admin can run '%s'", name, p.scope().Command("env annotate %s --setting", name)))
 				continue
@@ -157,7 +158,7 @@ func (x effect) checkRename(p *change, old, name string) error {
 	switch isOwn := x.app == p.app; {
 	case isOwn && hidden.Set() != "":
 		return fault.New(fault.AlreadyExists, "%s already gets %s from the shared set %s; choose another name", x, name, hidden.Set())
-	case isOwn, was == nil, is == nil, was.Origin == is.Origin && hidden == nil:
+	case isOwn, was == nil, is == nil:
 		return nil
 	case was.Is(reference.FromService) && !is.Is(reference.FromService):
 		problem = fmt.Sprintf("%s overrides %s; first give it %s too, with '%s'", x, old, name, x.scope().Command("env set %s", name))
@@ -226,7 +227,8 @@ func (r *request) planRenames(in *conclavev1.RenameVariableRequest) (all []func(
 	for _, environment := range in.Environments {
 		one := r.begin(r.call)
 		p, err := one.planIn(environment, request)
-		if r.subjects = append(r.subjects, one.subjects...); err != nil {
+		r.subjects = append(r.subjects, one.subjects...)
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, func() (*conclavev1.VariableChanges, error) { return p.VariableChanges, one.store(p, request) })

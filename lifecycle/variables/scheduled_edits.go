@@ -39,6 +39,8 @@ func (r *request) keepScheduled(c config, before, after set, in *conclavev1.Chan
 			after[name], r.notes = before[name], append(r.notes, name+" keeps its reference, because a rotation replaces its earlier values")
 		case isBound && r.renamed[name] != "":
 			return errScheduled(name, s)
+		case isBound && len(before[name].reference.Parts) == 1: // it has no text to edit
+			return fault.New(fault.Precondition, "a schedule rotates %s. To replace it, an admin must first run '%s --stop'", name, rotation.ScheduleCommand(s))
 		case isBound:
 			return fault.New(fault.Precondition, "a schedule rotates %s. To edit it, keep ${%s} and its other references: %s. "+
 				"To replace it, an admin must first run '%s --stop'", name, reference.Target(part), c.editAdvice(name), rotation.ScheduleCommand(s))

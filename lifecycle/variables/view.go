@@ -49,7 +49,7 @@ func (k kinds) show(name string, v value) *string {
 		return new(v.verbatim())
 	}
 	if reference.IsInclusion(v.reference) {
-		return new(reference.Text(v.reference))
+		return new(fmt.Sprint("shared set number ", v.reference.SetRank))
 	}
 	masked := new(conclavev1.Reference)
 	hasCredential := k.hasCredential(name, v)
@@ -117,7 +117,8 @@ func (r *request) viewRequest(p *change, in *conclavev1.ChangeVariablesRequest, 
 	}
 	for _, e := range view.Entries {
 		if old := former[e.Name]; old != "" {
-			if e.Origin = old; k.show(old, p.before[old]) == nil && !e.Reference {
+			e.Origin = old
+			if k.show(old, p.before[old]) == nil && !e.Reference {
 				e.After = nil
 			}
 		} else if _, isPromoted := slices.BinarySearch(promoted, e.Name); isPromoted {

@@ -160,7 +160,7 @@ func report(c *cobra.Command, err error) {
 	}
 	text, e := err.Error(), client.FromError(err)
 	if !errors.Is(err, client.ErrUnavailable) { // asking the server would only delay the message
-		text = inTeamWords(c, text)
+		text = withTitles(c, text)
 	}
 	if errors.Is(err, client.ErrDenied) && !strings.HasPrefix(text, denial) { // a command has wrapped it
 		text = denial + ": " + strings.Replace(text, denial+": ", "", 1)

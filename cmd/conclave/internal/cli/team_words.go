@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+
+	"github.com/conclave-secrets/conclave/internal/teamwords"
 )
 
 // HasOnlyTeamRoles reports whether output should omit paths and policies, which the caller does not
@@ -17,14 +19,22 @@ func HasOnlyTeamRoles(c *cobra.Command) bool {
 	return err == nil && out.GetOnlyTeamRoles()
 }
 
+// InTeamWords applies teamwords.Titles if the caller has only team roles.
+func InTeamWords(c *cobra.Command, text string) string {
+	if named := teamwords.Titles(text); named != text && HasOnlyTeamRoles(c) {
+		return named
+	}
+	return text
+}
+
 // titles has a name such as "web/shop (dev)" for each secret with variables that the command uses.
 var titles sync.Map
 
 // NameSecret says which environment a secret stands for. The SDK and the agent know only its path.
 func NameSecret(path, title string) { titles.Store(path, title) }
 
-// inTeamWords replaces the paths that begin the parts of an error, for a caller who knows none.
-func inTeamWords(c *cobra.Command, text string) string {
+// withTitles replaces the paths that begin the parts of an error, for a caller who knows none.
+func withTitles(c *cobra.Command, text string) string {
 	named := text
 	for path, title := range titles.Range {
 		named = strings.ReplaceAll(named, path.(string)+": ", title.(string)+": ")

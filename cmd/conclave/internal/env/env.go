@@ -52,8 +52,6 @@ type target struct {
 	all []*target
 	// announced is the selection that the command has last named.
 	announced string
-	// hasOnlyTeamRoles is nil until the server was asked.
-	hasOnlyTeamRoles *bool
 	// summary, if set, replaces the usual result of a change.
 	summary func(*conclavev1.VariableChanges) string
 }

@@ -3,7 +3,6 @@ package env
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -42,7 +41,7 @@ be able to read the environment.`,
 		if d.Variable.GetKind() == "credential" {
 			notCovered = append(notCovered, "Copies in earlier versions were not searched; `"+t.suggest().Command("env leaked %s --dry-run", args[0])+"` finds them.")
 		}
-		return cli.ShowMessage(c, d, append(text, cli.Advicef(c, "%s", t.inTeamWords(strings.Join(notCovered, "\n")))))
+		return cli.ShowMessage(c, d, append(text, cli.Advicef(c, "%s", cli.InTeamWords(t.c, strings.Join(notCovered, "\n")))))
 	})
 }
 
@@ -91,38 +90,9 @@ func (t *target) detailFacts(d *conclavev1.VariableDetails) cli.Facts {
 	return append(facts, scheduleFacts(d.Rotation)...)
 }
 
-// servicePath matches the path of a service's secret, after its mount.
-const servicePath = `/([\w-]+/[\w-]+)/([\w-]+)/(config\b|previews/[\w.-]*\w|\w+#\w+)`
-
-// inTeamWords names the secrets of services without their paths, for someone with only team roles.
-// The text must have no command that takes a path.
-func (t *target) inTeamWords(text string) string {
-	paths := regexp.MustCompile(`\b` + regexp.QuoteMeta(t.stored.Mount) + servicePath)
-	if !paths.MatchString(text) || !t.speaksTeamWords() {
-		return text
-	}
-	return paths.ReplaceAllStringFunc(text, func(path string) string {
-		m := paths.FindStringSubmatch(path)
-		s := project.Selection{Service: m[1], Environment: m[2]}
-		if strings.Contains(m[3], "#") {
-			return s.String() + " " + strings.TrimSuffix(m[3], "#value")
-		} else if preview, isPreview := strings.CutPrefix(m[3], "previews/"); isPreview {
-			s.Preview = preview
-		}
-		return s.String()
-	})
-}
-
-func (t *target) speaksTeamWords() bool {
-	if t.hasOnlyTeamRoles == nil {
-		t.hasOnlyTeamRoles = new(cli.HasOnlyTeamRoles(t.c))
-	}
-	return *t.hasOnlyTeamRoles
-}
-
 func (t *target) placeName(p *conclavev1.VariablePlace) string {
 	if p.Service == "" {
-		return t.inTeamWords(strings.TrimSuffix(p.Path+"#"+p.Field, "#"))
+		return cli.InTeamWords(t.c, strings.TrimSuffix(p.Path+"#"+p.Field, "#"))
 	}
 	return fmt.Sprintf("%s (%s) %s", p.Service, p.Environment, p.Field)
 }

@@ -110,7 +110,7 @@ func (t *target) leakText(r *conclavev1.LeakReport) string {
 	for _, note := range r.Notes {
 		lines = append(lines, cli.Printable(note))
 	}
-	return t.inTeamWords(strings.Join(lines, "\n"))
+	return cli.InTeamWords(t.c, strings.Join(lines, "\n"))
 }
 
 func (t *target) leakSteps(in *conclavev1.LeakRequest, r *conclavev1.LeakReport) string {

@@ -42,7 +42,8 @@ func (t *target) renameEverywhere(change *conclavev1.ChangeVariablesRequest) err
 	var text strings.Builder
 	isRisky := false
 	for _, each := range t.all {
-		if in.Environments = append(in.Environments, each.Environment); cli.HasYes(t.c) || !each.mayPlan() {
+		in.Environments = append(in.Environments, each.Environment)
+		if cli.HasYes(t.c) || !each.mayPlan() {
 			continue
 		}
 		plan, err := each.plan(change)

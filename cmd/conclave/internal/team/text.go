@@ -132,7 +132,11 @@ func leaverText(c *cobra.Command, r *conclavev1.MemberReport, first lines, dryRu
 		l.known(r.Read)
 	}
 	l.remains(r)
-	l.list("Not covered", r.NotCovered)
+	var gaps []string
+	for _, gap := range r.NotCovered {
+		gaps = append(gaps, cli.InTeamWords(c, gap))
+	}
+	l.list("Not covered", gaps)
 	l.steps(c, r)
 	return l.text(dryRun)
 }
