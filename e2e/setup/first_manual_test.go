@@ -41,7 +41,8 @@ type site struct {
 }
 
 // The eight pages run in order, at terminals. At full size, they run from the package on Debian
-// hosts with systemd.
+// hosts with systemd. Common mistakes follow. All output and the console must use the words of the
+// pages, and each suggested command must work.
 func TestFirstManual(t *testing.T) {
 	t.Parallel()
 	var s site
@@ -51,7 +52,7 @@ func TestFirstManual(t *testing.T) {
 	} else {
 		s = debianSite(t, password)
 	}
-	r := &reader{t: t, open: s.open, adapt: strings.NewReplacer(s.adapt...), terminals: map[string]*terminal{}}
+	r := &reader{t: t, open: s.open, adapt: strings.NewReplacer(s.adapt...), terminals: map[string]*terminal{}, taken: map[suggestion]bool{}, admin: "ada"}
 	r.answers = s.answers(r)
 	awaitOutput := func(terminal, command, want string) (output string) {
 		testwait.Eventually(t, func() error {
@@ -63,7 +64,7 @@ func TestFirstManual(t *testing.T) {
 		return output
 	}
 	r.atHeading = map[string]func(){
-		"Stop the trial": func() { r.terminal("cluster").interrupt() },
+		"Stop the trial": func() { r.terminal("cluster").interrupt(); r.suggested = nil },
 		"Create a service": func() {
 			r.terminal("ada").run(`mkdir -p ~/shop; printf 'LOG_LEVEL=debug\nPORT=3000\nSTRIPE_KEY=%s\n' $(openssl rand -hex 16) >~/shop/.env`)
 		},
@@ -109,6 +110,16 @@ func TestFirstManual(t *testing.T) {
 		t.Errorf("no page has the heading %q", heading)
 	}
 	r.terminal("ada").run(`psql "$(conclave env get --env prod DATABASE_URL)" -c ''`)
+
+	r.hire()
+	r.takeAdvice()
+	r.makeMistakes(everydayCommands)
+	if testsize.Short() { // the test cannot reach the loopback address of a Debian host
+		r.browse("sam")
+		r.browse("kim")
+	}
+	r.makeMistakes(removals)
+	checkVocabulary(t, r.shown)
 }
 
 // answers are those that the pages describe.
@@ -118,18 +129,19 @@ func (s site) answers(r *reader) map[string]func(output string) string {
 	invitees := []string{`ada +(cv-invite\S+)`, `(cv-invite\S+)`}
 	return map[string]func(string) string{
 		`^(Service \[|Address for clients|Key shares \[|Names of their holders|SSH public key|Slack webhook|Console URL).*: $|^Press Enter.* $`: always(""),
-		`^Operators: $`:               always("ada, ben"),
-		`^First team: $`:              always("web"),
-		`^Choice: $`:                  always("shares"),
-		`^Backup bucket.*: $`:         always(s.backup),
-		`^(New password|Repeat).*: $`: always(harness.NewPassword()),
-		`^Passcode.*: $`:              harness.PasscodeOnScreen,
-		`DATABASE_URL \(hidden\): $`:  always(s.databaseURL),
-		`_KEY \(hidden\): $`:          func(string) string { return rand.Text()[:20] },
-		`^Service token: $`:           func(string) string { return r.last(`(cv-service\S+)`) },
+		`^Operators: $`:                       always("ada, ben"),
+		`^First team: $`:                      always("web"),
+		`^Choice: $`:                          always("shares"),
+		`^Backup bucket.*: $`:                 always(s.backup),
+		`^(New password|Repeat).*: $`:         always(harness.NewPassword()),
+		`^Passcode.*: $`:                      harness.PasscodeOnScreen,
+		`DATABASE_URL \(hidden\): $`:          always(s.databaseURL),
+		`^PORT \(hidden\): $`:                 always("3000"),
+		`(_KEY|_DSN|_PASSWORD) \(hidden\): $`: func(string) string { return rand.Text()[:20] },
+		`^Service token: $`:                   func(string) string { return r.last(`(cv-service\S+)`) },
 		`^Invitation.*: $`: func(string) string {
 			pattern := invitees[0]
-			invitees = invitees[1:]
+			invitees = invitees[len(invitees)-1:]
 			return r.last(pattern)
 		},
 		`^(Key share|Next key share).*\(hidden\): $`: func(output string) string {

@@ -98,7 +98,7 @@ func TestInvitedOperatorsRunTheCluster(t *testing.T) {
 	}
 
 	run("team create web --admin ada --context ada-ops")
-	rejects("", "team add web sam --role developer --env dev --invite --context ada", "--context ops")
+	rejects("", "team add web sam --role developer --env dev --invite --context ada", "--context ada-ops")
 	rejects("", "team add web sam --role developer --env qa --invite --context ada-ops", "no environment")
 	printed := strings.Fields(run("team add web sam --role developer --env dev --invite --context ada-ops"))
 	acceptInContext(t, c, "sam", printed[len(printed)-1])

@@ -24,6 +24,14 @@ type reader struct {
 	terminals map[string]*terminal
 	// seen is the output of all commands so far.
 	seen string
+
+	// shown has everything that people have seen.
+	shown []shown
+	// suggested has the advice that is not taken yet.
+	suggested []suggestion
+	taken     map[suggestion]bool
+	// admin is the terminal that gets the advice for an admin.
+	admin string
 }
 
 func (r *reader) terminal(name string) *terminal {
@@ -68,10 +76,10 @@ var (
 	showsFailure  = regexp.MustCompile(`  failed  |Found .* secrets`)
 )
 
-func (r *reader) enter(name string, step testguide.Step, keepsRunning bool) {
+// converse types a command, and answers its questions.
+func (r *reader) converse(name, command string, step testguide.Step, keepsRunning bool) (output string, succeeded bool) {
 	x, answered := r.terminal(name), 0
-	command := placeholderID.ReplaceAllStringFunc(step.Command, func(string) string { return r.last(`(?m)^(\S+) +pending `) })
-	output, succeeded := x.enter(command, func(output string) bool {
+	output, succeeded = x.enter(command, func(output string) bool {
 		line := output[strings.LastIndex(output, "\n")+1:]
 		// A question is seen again if an escape sequence follows it, and each answer is used once.
 		if len(output)-len(line) >= answered {
@@ -84,6 +92,13 @@ func (r *reader) enter(name string, step testguide.Step, keepsRunning bool) {
 	})
 	r.seen += output
 	r.t.Logf("%s$ %s\n%s", name, command, secretInOutput.ReplaceAllString(output, "[secret]"))
+	return output, succeeded
+}
+
+func (r *reader) enter(name string, step testguide.Step, keepsRunning bool) {
+	command := placeholderID.ReplaceAllStringFunc(step.Command, func(string) string { return r.last(`(?m)^(\S+) +pending `) })
+	output, succeeded := r.converse(name, command, step, keepsRunning)
+	r.note(name, command, output)
 	shown, _, isInterrupted := strings.Cut(step.Output, "^C") // a hidden prompt has no echo
 	step.Output = shown
 	if !step.Matches(output) || !isInterrupted && succeeded == showsFailure.MatchString(shown) {
