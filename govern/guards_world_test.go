@@ -77,7 +77,7 @@ func newWorld(t *testing.T, o outside) *world {
 	}
 	w.Write("sys/services/shop/api", `{"environments": ["dev", "prod"]}`)
 	for _, v := range [][2]string{{"dev", "mine"}, {"prod", guardedValue + "-old"}, {"prod", guardedValue + "-new"}} {
-		w.Write("sys/variables/shop/api/"+v[0], `{"set": [{"name": "KEY", "value": %q}]}`, v[1])
+		w.Write("sys/variables/shop/api/"+v[0], `{"set": [{"name": "KEY", "value": %q}, {"name": "PORT", "value": "1"}]}`, v[1])
 	}
 	w.Write("sys/variables/"+guardedPreview, `{"set": [{"name": "KEY", "value": %q}], "ttl_seconds": 2592000}`, guardedValue)
 	w.Op(engine.Write, "secret/delete/ci/prod", `{"versions": [1]}`)
@@ -333,7 +333,7 @@ var ways = map[string][][]step{
 	"read sys/variables/+/+":           {{`read sys/variables/shop/api {"compare": ["dev", "prod"]}`}},
 	"read sys/variables/+/+/+/history": {{"read sys/variables/shop/api/prod/history"}},
 	"write sys/services/+/+/rename-variable": {
-		{`write sys/services/shop/api/rename-variable {"name": "KEY", "new_name": "MINE", "environments": ["prod"]}`},
+		{`write sys/services/shop/api/rename-variable {"name": "PORT", "new_name": "MINE", "environments": ["prod"]}`},
 	},
 	"write sys/variables/+/+/+/annotate": {
 		{`write sys/variables/shop/api/prod/annotate {"variable": "KEY", "note": "mine"}`},
