@@ -187,6 +187,20 @@ func (p *privileged) end(ending string) {
 		}
 		p.saw("a credential remained", works)
 	}
+	if ending == "offboarding" {
+		p.checkLaterReport()
+	}
+}
+
+// checkLaterReport is for a disabled person, whose report must list only what works.
+func (p *privileged) checkLaterReport() {
+	in := &conclavev1.RemoveTeamMemberRequest{Member: "staff:" + p.name, DryRun: true, KeepRoles: true}
+	report := fmt.Sprint(p.as(lead).Must(engine.Write, "sys/teams/web/remove", in).(*conclavev1.MemberReport).Remains)
+	for _, text := range keys(p.credentials) {
+		if strings.Contains(report, text) && !p.credentials[text]() {
+			p.Errorf("%s of %s does not work, but a later report has %s", text, p.name, report)
+		}
+	}
 }
 
 func packOf(s *scenario.Stage, framework string, since time.Time) fs.FS {

@@ -22,11 +22,16 @@ func CredentialsOf(k *conclavev1.KnownSecret) (fields []string, some bool) {
 	return fields, len(fields) > 0 || len(k.Fields) == 0
 }
 
+// IsOwnAccess reports whether the person has some access through their own login.
+func IsOwnAccess(x *conclavev1.RemainingAccess) bool {
+	return x.Kind == "role" || x.Kind == "share" || x.Kind == "policy"
+}
+
 // Remains returns the access that the person still has, and what else they can use or have set up.
 func Remains(r *conclavev1.MemberReport) (reads, other []string) {
 	for _, x := range r.Remains {
 		text := cmp.Or(x.Summary, x.Detail) // 0.7.0 sends no summary
-		if x.Kind == "role" || x.Kind == "share" || x.Kind == "policy" {
+		if IsOwnAccess(x) {
 			reads = append(reads, text)
 		} else {
 			other = append(other, text)

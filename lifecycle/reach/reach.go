@@ -60,7 +60,7 @@ func Of(v *state.View, now time.Time, tokens *token.Store, subject Subject, kind
 			*c = Credential{Kind: s.kind, ID: record.Path[len(s.prefix):], Record: record.Path}
 			if err := describe(c, record); err != nil {
 				r.Damaged = append(r.Damaged, new(*c))
-			} else if c.Relation = subject.relationTo(c); c.Relation != Unrelated && !hasEnded(v, now, tokens, c) {
+			} else if c.Relation = subject.relationTo(c); c.Relation != Unrelated && (c.Kind != Token || !TokenHasEnded(v, now, tokens, c.Record)) {
 				c.Revocation = c.revocation()
 				r.Credentials, r.created[c.ID] = append(r.Credentials, new(*c)), c.Relation == Created
 			}
@@ -81,12 +81,9 @@ func (s Subject) relationTo(c *Credential) Relation {
 	return Unrelated
 }
 
-// hasEnded reports whether a token was revoked with its role or its parent.
-func hasEnded(v *state.View, now time.Time, tokens *token.Store, c *Credential) bool {
-	if c.Kind != Token {
-		return false
-	}
-	caller, err := tokens.Caller(v, c.Record)
+// TokenHasEnded reports whether a stored token was revoked with its role or its parent.
+func TokenHasEnded(v *state.View, now time.Time, tokens *token.Store, record string) bool {
+	caller, err := tokens.Caller(v, record)
 	return err == nil && (caller == nil || !caller.Stands(v, now))
 }
 

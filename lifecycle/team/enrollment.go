@@ -81,7 +81,7 @@ func (p *report) endCreatedInvitation(c *reach.Credential) error {
 		p.call.Warn("This revokes the unused invitation of %s, which %s has seen. To invite them again, first remove them from the team", c.Name, c.CreatedBy)
 		return nil
 	}
-	p.remainUntil(p.byOperator(c.Revocation), "token", "an unused invitation for %s, which %s has seen, and which gives that account to anyone who has it", c.Name, c.CreatedBy)
+	p.remainInvitation(c, p.byOperator(c.Revocation), "an unused invitation for %s, which %s has seen, and which gives that account to anyone who has it", c.Name, c.CreatedBy)
 	return nil
 }
 
@@ -96,6 +96,6 @@ func (p *report) isOnlyForTeam(c *reach.Credential, policies []string) bool {
 func (p *report) endOwnInvitation(c *reach.Credential) {
 	keepsRole := slices.ContainsFunc(p.Remains, func(x *conclavev1.RemainingAccess) bool { return x.Kind == "role" })
 	if keepsRole || !p.isOnlyForTeam(c, p.policiesOf(p.member)) || !p.revokeUnused(c) {
-		p.remainUntil(p.byOperator(c.Revocation), "token", "an unused invitation by %s, which gives the person's account to anyone who has it", c.CreatedBy)
+		p.remainInvitation(c, p.byOperator(c.Revocation), "an unused invitation by %s, which gives the person's account to anyone who has it", c.CreatedBy)
 	}
 }

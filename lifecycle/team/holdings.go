@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mount"
 	"github.com/conclave-secrets/conclave/core/policy"
 	"github.com/conclave-secrets/conclave/core/state"
+	"github.com/conclave-secrets/conclave/lifecycle/reach"
 )
 
 // holdings are the policies of a person, or of a group's members.
@@ -54,8 +55,8 @@ func (r *request) holdingsOf(m *member) (*holdings, error) {
 			}
 		}
 	}
-	err := r.eachToken(func(_ string, t *peerv1.TokenRecord) {
-		if ids[t.EntityId] {
+	err := r.eachToken(func(record string, t *peerv1.TokenRecord) {
+		if ids[t.EntityId] && !reach.TokenHasEnded(r.tx.View, r.call.Now, r.Tokens, record) {
 			h.direct = append(h.direct, t.Policies...)
 		}
 	})

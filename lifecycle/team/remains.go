@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/iam/people"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/accessreport"
 	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/lifecycle/reach"
 )
@@ -45,6 +46,10 @@ func (p *report) noteCredentials() error {
 	for _, c := range p.reach().Credentials {
 		var err error
 		switch identity := p.administeredApps[c.App]; {
+		case c.Kind != reach.EnrollmentToken && p.isRejected(c):
+			if p.team != nil || c.Relation != reach.Held { // offboarding says that it has disabled the person
+				p.omit(ofDisabled)
+			}
 		case c.Kind == reach.Certificate && identity != nil:
 			name, removal := describeIdentity(identity)
 			p.remainUntil(removal, "server", "the server %s (certificate %s) of %s, which the member could enroll", c.Host, c.ID, name)
@@ -61,12 +66,53 @@ func (p *report) noteCredentials() error {
 	return nil
 }
 
+const ofDisabled = "Access that returns if an operator enables a disabled person again."
+
+func (p *report) isDisabled(entity string) bool {
+	e, _ := p.Identities.Find(p.unguarded(), entity) // a damaged record leaves the access listed
+	return e != nil && e.Disabled
+}
+
+// isRejected reports whether a valid credential depends on a disabled person: its holder, the
+// creator of a token in a namespace above, or the inviter.
+func (p *report) isRejected(c *reach.Credential) bool {
+	if c.Kind == reach.Token {
+		caller, err := p.Tokens.Caller(p.tx.View, c.Record)
+		return err == nil && caller.IsDisabled()
+	}
+	isDisabledInviter := func(who string) bool {
+		id, isEntity := strings.CutPrefix(who, access.EntityIdentity)
+		return c.Invitee != nil && isEntity && p.isDisabled(id)
+	}
+	return c.Holder != "" && p.isDisabled(c.Holder) || slices.ContainsFunc(c.Creators, isDisabledInviter)
+}
+
+// remainInvitation lists an invitation if it can be accepted.
+func (p *report) remainInvitation(c *reach.Credential, r remedy, format string, args ...any) {
+	if p.isRejected(c) {
+		p.omit(ofDisabled)
+	} else {
+		p.remainUntil(r, "token", format, args...)
+	}
+}
+
+// dropAccessOfDisabled removes the roles, policies and shares that a disabled member cannot use.
+func (p *report) dropAccessOfDisabled() {
+	listed := len(p.Remains)
+	if p.member.entity.Disabled {
+		p.Remains = slices.DeleteFunc(p.Remains, accessreport.IsOwnAccess)
+	}
+	if len(p.Remains) < listed {
+		p.omit(ofDisabled)
+	}
+}
+
 func (p *report) noteHeld(c *reach.Credential) error {
 	offboard := p.byOperator(advice.Command("access offboard %s", p.Name))
 	switch {
 	case p.team == nil, c.Kind == reach.Token: // offboarding has disabled the entity, and notePolicies covers tokens
 	case c.Invitee != nil && c.HasFullAccess:
-		p.remainUntil(offboard, "token", "an invitation as an operator, which gives full access")
+		p.remainInvitation(c, offboard, "an invitation as an operator, which gives full access")
 	case c.Invitee != nil:
 		p.endOwnInvitation(c)
 	case c.HasFullAccess:

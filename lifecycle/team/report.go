@@ -149,12 +149,17 @@ func (p *report) complete() error {
 		p.omit("Other namespaces. Repeat the command in each one in which the person has a login.")
 	}
 	p.noteStale()
-	return cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.notePolicies(), p.noteKnown(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.covered))
+	err := cmp.Or(p.noteAppCredentials(), p.noteCredentials(), p.notePolicies(), p.noteKnown(), p.noteShares(), p.noteSyncs(), p.noteCaches(), p.noteSessions(p.covered))
+	if p.team != nil { // offboarding lists no own access
+		p.dropAccessOfDisabled()
+	}
+	return err
 }
 
 // noteRoles lists the member's remaining roles in the team that are above a level.
 func (p *report) noteRoles(above string) {
 	var memberships []identity.Membership
+	canLogIn := p.member.entity == nil || !p.member.entity.Disabled
 	if e := p.member.entity; e != nil {
 		memberships = p.groups.Memberships(e.Access())
 	}
@@ -172,7 +177,7 @@ func (p *report) noteRoles(above string) {
 				p.remain("role", "%s in %s, through the group %s", x.level, x.environment+x.Suffix(), p.group(first).name)
 			}
 		}
-		if len(p.Remains) > before && !x.Limited() {
+		if len(p.Remains) > before && !x.Limited() && canLogIn {
 			p.kept = append(p.kept, x.environment)
 		}
 	}
@@ -246,7 +251,7 @@ func (p *report) noteSyncs() error {
 				continue
 			}
 		}
-		p.remain("sync", "the copies made by the sync %s, which runs with the person's access; see '%s'", y.Name, advice.Command("sync show %s", y.Name))
+		p.remain("sync", "the copies made by the sync %s, which needs the person's access; see '%s'", y.Name, advice.Command("sync show %s", y.Name))
 	}
 	return err
 }

@@ -35,13 +35,14 @@ func activityCommand() *cobra.Command {
 	return c
 }
 
-// activityTable has the console's sentences at a terminal, and the released columns for a script.
+// activityTable has the console's sentences at a terminal. A script gets them after the released
+// columns.
 func activityTable(r *conclavev1.TeamActivity) cli.Table {
-	sentences, objects := cli.NewTable("TIME", "BY", "CHANGE"), cli.NewTable("TIME", "BY", "OBJECT", "CHANGE")
+	sentences, objects := cli.NewTable("TIME", "BY", "CHANGE"), cli.NewTable("TIME", "BY", "OBJECT", "CHANGE", "SUMMARY")
 	for _, x := range r.Changes {
 		at := cli.FormatTime(x.Time.AsTime())
 		sentences.Add(at, x.By, cmp.Or(x.GetSentence(), x.Object+": "+x.Detail))
-		objects.Add(at, x.By, x.Object, x.Detail)
+		objects.Add(at, x.By, x.Object, x.Detail, x.GetSentence())
 	}
 	if term.IsTerminal(int(os.Stdout.Fd())) {
 		return sentences
