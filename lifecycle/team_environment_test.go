@@ -21,7 +21,7 @@ func TestEnvironmentsLeaveNothingBehind(t *testing.T) {
 	ann := operator.login(`{"name": "ann"}`)
 	ann.rejects(addEnv, qa, "admin role in all environments")
 	ann.rejects(removeEnv, `{"environment": "dev"}`, "admin role in all environments")
-	lead.rejects(removeEnv, `{"environment": "dev"}`, "still has secrets")
+	lead.rejects(removeEnv, `{"environment": "dev"}`, "is not empty")
 	lead.rejects(removeEnv, `{"environment": "dev", "keep_secrets": true}`, "only an operator")
 	stored := func() string {
 		return fmt.Sprint(operator.JSON(engine.List, "sys/policies/acl", ""), operator.JSON(engine.List, "identity/group/name", ""), operator.JSON(engine.Read, "sys/apps", ""))

@@ -45,8 +45,8 @@ func TestRemovalPlansTheWholePurge(t *testing.T) {
 	o.expect(plan.Secrets[0], "web/orders/prod/config")
 	o.Policy("keep", `path "secret/metadata/web/common/*" { capabilities = ["deny"] }`)
 	restricted, _ := o.By("").Login("staff", `{"name": "lead", "policies": ["keep"]}`)
-	o.By(restricted).Rejects(engine.Write, removeEnvironment, planProd, "destroying secret/web/common/prod/db")
+	o.By(restricted).Rejects(engine.Write, removeEnvironment, planProd, "purge secret/web/common/prod/db")
 	o.Write(removeEnvironment, planProd)
 	o.Write("sys/approval-requirements/secret/web/orders/prod/config", `{"approvers": ["lead"], "protect": true}`)
-	o.Rejects(engine.Write, removeEnvironment, planProd, "destroying secret/web/orders/prod/config")
+	o.Rejects(engine.Write, removeEnvironment, planProd, "destroying web/orders (prod)")
 }

@@ -89,12 +89,29 @@ func TestRenameRespectsSharedSets(t *testing.T) {
 	s.Write(extraSet, "%s", rename("HOST", "SERVER"))
 }
 
-// A developer could otherwise stop the reminders of any name.
+func TestADevelopersRenameKeepsASetting(t *testing.T) {
+	o := newOffice(t)
+	o.dana.store(dev, "LOG_LEVEL", "debug")
+	o.expect(o.dana.Write(dev, "%s", rename("LOG_LEVEL", "LOGLEVEL")), "!admin")
+	o.expect(o.lead.info(dev, "LOGLEVEL").GetSetting(), "debug")
+}
+
+// A developer could otherwise show a credential, and stop its reminders.
 func TestOnlyAnAdminRenamesASettingIntoADeclaration(t *testing.T) {
 	o := newOffice(t)
 	o.dana.store(dev, "PORT", "a1")
-	o.expect(o.dana.Write(dev, "%s", rename("PORT", "API_KEY")), "an admin can run")
-	o.expect(o.lead.info(dev, "API_KEY").GetKind(), "credential")
+	o.dana.Rejects(engine.Write, dev, rename("PORT", "API_KEY"), "the name of a credential")
+	o.lead.store(dev, "VENDOR", firstKey)
+	o.dana.Rejects(engine.Write, dev, `{"set": [{"name": "VENDOR", "renames": "PORT", "keep_value": true}]}`, "earlier values")
+	o.dana.Write(dev, `{"unset": "VENDOR"}`)
+	o.dana.Rejects(engine.Write, dev, rename("PORT", "VENDOR"), "earlier values")
+	o.dana.Write(dev, `{"restore": "VENDOR"}`)
+	o.expect(o.lead.info(dev, "VENDOR").GetKind(), "credential")
+
+	o.dana.Write(dev, "%s", rename("PORT", "PLAIN")) // the name keeps its declaration
+	o.dana.Write(dev, `{"unset": "PLAIN"}`)
+	o.dana.Write(dev, "%s", rename("VENDOR", "PLAIN"))
+	o.expect(o.lead.info(dev, "PLAIN").GetKind(), "credential")
 }
 
 func TestProposedRenameRevealsNoStoredValue(t *testing.T) {

@@ -243,7 +243,7 @@ func TestMembersEnvironmentsAndPreviews(t *testing.T) {
 
 	members.submit("Add environment", "environment", "qa").shows("Added qa to 1 service").
 		follow("Remove qa").submit("Review the removal").shows("web/orders").submit("Remove qa").shows("Removed qa from 1 service").
-		follow("Remove dev").submit("Review the removal").shows("still has 2 secrets", "--purge")
+		follow("Remove dev").submit("Review the removal").shows("is not empty", "--purge")
 
 	w.write(devVariables+"/previews/pr-42", fields{"set": []fields{{"name": "DB_NAME", "value": w.password}}})
 	lead.get(orders).follow("Previews").shows("DB_NAME", "in 7d").hides(w.password)

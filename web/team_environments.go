@@ -49,9 +49,9 @@ func removeEnvironmentPage(r *request) (*view.Page, error) {
 		for _, m := range out.Members {
 			members = append(members, memberName(t, m.Name))
 		}
-		form.Blocks = append(form.Blocks, view.Facts{}.With("Services", each(out.Services, view.Tag)).With("Members", strings.Join(members, ", ")).With("Secrets", each(out.Secrets, view.Tag)))
+		form.Blocks = append(form.Blocks, view.Facts{}.With("Services", each(out.Services, view.Tag)).With("Members", strings.Join(members, ", ")))
 		if len(out.Secrets) > 0 {
-			return fault.New(fault.Precondition, "the environment still has %s. To destroy all versions, run: %s --purge", plural(len(out.Secrets), "secret"), form.Command)
+			return fault.New(fault.Precondition, "the environment is not empty. To see and destroy its variables, run: %s --purge", form.Command)
 		}
 		form.Buttons = []view.Submit{{Text: "Remove " + name, Do: "remove", Danger: true}}
 		return nil

@@ -42,7 +42,7 @@ func (y *year) temporaryEnvironment() bool {
 	admin.Write("sys/teams/web/add-environment", qa)
 	admin.Write("sys/variables/web/orders/qa", `{"set": [{"name": "KEY", "value": %q}]}`, y.key().text)
 	y.expect(y.Served(y.token(lead), config) && !y.Served(y.token(y.who), config), "a new environment is not just for its admin")
-	admin.Rejects(engine.Write, "sys/teams/web/remove-environment", qa, "still has secrets")
+	admin.Rejects(engine.Write, "sys/teams/web/remove-environment", qa, "is not empty")
 	y.ok(y.sdk(lead).KV("secret").Purge(y.Context(), config))
 	admin.Write("sys/teams/web/remove-environment", qa)
 	return true

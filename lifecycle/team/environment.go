@@ -187,7 +187,8 @@ func (r *request) planPurge(t *team, secrets []string) ([]string, error) {
 		case err != nil:
 			return nil, err
 		case len(approvals) > 0 || !q.May(policy.Delete, t.Mount+"/metadata/"+name):
-			return nil, fault.New(fault.Precondition, "nothing was removed, because destroying %s/%s requires approval or an operator; destroy that secret first", t.Mount, name)
+			return nil, fault.New(fault.Precondition, "nothing was removed, because destroying %s requires approval or an operator; an operator can first run '%s'",
+				journal.Title(name), advice.Command("kv metadata purge %s", t.Mount+"/"+name))
 		case path.Base(name) != reference.Config:
 			others = append(others, name)
 		case variables.IsSet(r.tx.View, path.Dir(name)):
@@ -217,8 +218,8 @@ func (s *Store) removeEnvironment(ctx context.Context, call *engine.Call, in *co
 	case in.KeepSecrets && r.permitRoles(t) != nil:
 		return nil, denied("only an operator can remove an environment and keep its secrets")
 	case len(secrets) > 0 && !in.KeepSecrets && !in.DryRun:
-		return nil, fault.New(fault.Precondition, "%s still has secrets (%d), such as %s; to destroy them, run '%s'",
-			in.Environment, len(secrets), journal.Title(secrets[0]), advice.Command("team env remove %s %s --purge", t.name, in.Environment))
+		return nil, fault.New(fault.Precondition, "%s is not empty, because of %s; to see and destroy what it has, run '%s'",
+			in.Environment, journal.Title(secrets[0]), advice.Command("team env remove %s %s --purge", t.name, in.Environment))
 	case others > 0:
 		call.Warn("The engine roles or scan sources that are named after %s remain (%d); ask an operator to delete them", in.Environment, others)
 	}

@@ -102,7 +102,7 @@ func (r *request) noteOwnEffect(p *change, x effect, changed map[string]bool) er
 		was := x.before.Entry(v.Name)
 		hidSameSet := was.Is(v.Origin) && was.HiddenSet() == v.HiddenSet()
 		switch {
-		case was.Is(reference.FromService) && v.Set() != "":
+		case was != nil && was.Origin != v.Origin && v.Set() != "":
 			r.notes = append(r.notes, v.Name+" now comes from "+v.Set())
 		case v.Is(reference.FromService) && v.HiddenSet() != "" && !hidSameSet:
 			r.notes = append(r.notes, v.Name+" overrides the variable of "+v.HiddenSet()+"; '"+x.scope().Command("env unset %s", v.Name)+"' uses that one")
@@ -111,12 +111,28 @@ func (r *request) noteOwnEffect(p *change, x effect, changed map[string]bool) er
 			written = append(written, v)
 		}
 	}
+	r.noteLostShared(x)
 	unguarded, err := r.query().UnguardedTargets(x.place(), written)
 	r.notes = append(r.notes, unguarded...)
 	if len(x.before.Sets) == 0 && len(x.after.Sets) > 0 {
 		r.notes = append(r.notes, "a program that uses Conclave in place of AWS Secrets Manager cannot get shared sets, and can no longer read these variables")
 	}
 	return err
+}
+
+// noteLostShared names the variables that an environment loses with a set.
+func (r *request) noteLostShared(x effect) {
+	for _, set := range x.before.Sets {
+		lost := slices.DeleteFunc(x.before.From(reference.Origin(set.Name)), func(name string) bool { return x.after.Entry(name) != nil })
+		if len(lost) == 0 {
+			continue
+		}
+		names := "the variables"
+		if r.maySeeNames(r.configAt(set.Name+"/"+path.Base(x.app), x.mountPath)) {
+			names = strings.Join(lost, ", ")
+		}
+		r.notes = append(r.notes, "programs no longer get "+names+" of the shared set "+set.Name)
+	}
 }
 
 // maxHidden is how many hidden variables the notes of one change name.

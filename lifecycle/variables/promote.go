@@ -10,6 +10,7 @@ import (
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/policy"
+	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/lifecycle/rotation"
@@ -36,7 +37,7 @@ func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRe
 	skipped := map[string]string{}
 	for _, name := range in.Promote {
 		if !source[name].isSet() {
-			return cmp.Or[error](r.errIncluded(from, name), fault.New(fault.NotFound, "%s has no variable %s; see '%s'", from, name, from.scope().Command("env list")))
+			return cmp.Or[error](r.errPromotesShared(name, from, to, after), fault.New(fault.NotFound, "%s has no variable %s; see '%s'", from, name, from.scope().Command("env list")))
 		}
 		why, err := r.whyNotCopied(name, source[name], after[name], from, to, in.KeepReferences)
 		if why != "" {
@@ -59,6 +60,23 @@ func (r *request) promote(to config, after set, in *conclavev1.ChangeVariablesRe
 		}
 	}
 	return cmp.Or(r.reportSkipped(skipped, in), r.checkBase(from, r.promoted, source, in.FromVersion))
+}
+
+// errPromotesShared returns nil unless the source gets a variable from a shared set.
+func (r *request) errPromotesShared(name string, from, to config, present set) error {
+	shared := r.supplierOf(from, name)
+	if shared == "" {
+		return nil
+	}
+	promote, own := "env promote %s --to %s", "env set %s"
+	if !r.may(policy.Update, to.in("data")) {
+		promote, own = promote+" --propose REASON", own+" --propose REASON"
+	}
+	steps := "'" + advice.For(shared, path.Base(from.app), "").Command(promote, name, path.Base(to.app)) + "'"
+	if !present[shared].isSet() {
+		steps += ", and then a developer of " + path.Base(to.app) + " runs '" + to.scope().Command("env include %s", shared) + "'"
+	}
+	return fault.New(fault.Precondition, "%s comes from the shared set %s. To copy it there, run %s. To give only this service a value, run '%s'", name, shared, steps, to.scope().Command(own, name))
 }
 
 func (r *request) reportSkipped(skipped map[string]string, in *conclavev1.ChangeVariablesRequest) error {

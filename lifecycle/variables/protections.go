@@ -52,8 +52,7 @@ func (k kinds) with(credentials []string) kinds {
 	return all
 }
 
-// carryKinds sets p.credentials. It carries no declared setting, because that needs the permission
-// to relabel.
+// carryKinds sets p.credentials. Only a declared rename carries a setting; see carryAnnotations.
 func (r *request) carryKinds(p *change, in *conclavev1.ChangeVariablesRequest) error {
 	if len(p.Changed)+len(p.Removed)+len(r.promoted) == 0 {
 		return nil

@@ -96,6 +96,14 @@ func (r *request) carryAnnotations(p *change, in *conclavev1.ChangeVariablesRequ
 	if err != nil {
 		return err
 	}
+	spans, err := p.mount.Engine.Credentials.Values.VariableSpans(r.callTo(p.mount, p.name()))
+	if err != nil {
+		return err
+	}
+	hadValue := map[string]bool{}
+	for _, s := range spans {
+		hadValue[s.Name] = true
+	}
 	var settings []string
 	for _, old := range stored {
 		name := r.renamed[old.Name]
@@ -110,11 +118,14 @@ func (r *request) carryAnnotations(p *change, in *conclavev1.ChangeVariablesRequ
 		case k.declaresCredential(old.Name), nameChangesKind && wasCredential:
 			p.credentials = append(p.credentials, name)
 		case k[old.Name] != "" && k[name] != k[old.Name], nameChangesKind:
-			if !r.may(policy.Update, p.in("metadata")) {
-				r.notes = append(r.notes, fmt.Sprintf("%s is not declared a setting, as that requires the admin role; an admin can run '%s'", name, p.scope().Command("env annotate %s --setting", name)))
-				continue
+			moved.Declared = new(string(reference.Setting))
+			switch risk := riskOfSetting(name, hadValue[name]); {
+			case risk == "":
+			case r.may(policy.Update, p.in("metadata")):
+				settings = append(settings, name)
+			default:
+				return fault.New(fault.Precondition, "only an admin can rename the setting %s to %s, because %s; choose another name, or ask an admin of the team", old.Name, name, risk)
 			}
-			moved.Declared, settings = new(string(reference.Setting)), append(settings, name)
 		}
 	}
 	p.credentials = access.Sorted(p.credentials)
@@ -122,6 +133,19 @@ func (r *request) carryAnnotations(p *change, in *conclavev1.ChangeVariablesRequ
 		return nil
 	}
 	return r.permitSettings(p.config, strings.Join(settings, ","))
+}
+
+// riskOfSetting says why declaring a new name a setting could show a credential, or is empty. A
+// declaration applies to all values of a name: those in its history, and later ones.
+func riskOfSetting(name string, hadValue bool) string {
+	const generated = "x7Kq9Zp2Lm4Vw8Rt" // only a name can make this a recognized credential
+	switch credentials, isRecognized := reference.Classify(name, []byte(generated), ""); {
+	case isRecognized && len(credentials) > 0:
+		return "that is the name of a credential"
+	case hadValue:
+		return "the earlier values of that name would be shown"
+	}
+	return ""
 }
 
 // checkRenames looks at the layers around a written rename.

@@ -139,11 +139,16 @@ func (r *request) checkInclusion(c config, x *conclavev1.Reference) error {
 	return nil
 }
 
-// errIncluded returns nil unless a config gets a variable from a set.
-func (r *request) errIncluded(c config, name string) error {
+// supplierOf returns the set from which a config gets a variable, or "".
+func (r *request) supplierOf(c config, name string) string {
 	q := r.query()
 	own, _ := q.Content(c.place()) // a caller who cannot read it learns nothing
-	set := q.Environment(c.place(), own).Entry(name).Set()
+	return q.Environment(c.place(), own).Entry(name).Set()
+}
+
+// errIncluded returns nil unless a config gets a variable from a set.
+func (r *request) errIncluded(c config, name string) error {
+	set := r.supplierOf(c, name)
 	if set == "" {
 		return nil
 	}

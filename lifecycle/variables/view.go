@@ -87,6 +87,10 @@ func viewOf(changes *conclavev1.VariableChanges, requested []string, k kinds, be
 			Before: k.show(name, before[name]), After: k.show(name, after[name]),
 		}
 		switch was, is := before[name], after[name]; {
+		case reference.IsSetName(name) && e.Action == "add": // its number matters only to a new order
+			e.After = new("shared set")
+		case reference.IsSetName(name) && e.Action == "remove":
+			e.Before = new("shared set")
 		case is.file && !was.file && (was.isSet() || e.Action == "add"):
 			e.Warnings = []*conclavev1.ChangeWarning{{Kind: "file", Text: "becomes a file, whose path programs receive"}}
 		case was.file && !is.file && is.isSet():

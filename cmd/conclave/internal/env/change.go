@@ -174,6 +174,13 @@ func (t *target) showChange(in *conclavev1.ChangeVariablesRequest, out *conclave
 		cli.Warn(t.c, note)
 	}
 	overrides, _ := t.Overrides() // the change is made, and readers report a damaged file
+	isRename := len(in.Set) == 1 && in.Set[0].Renames != nil
+	if isRename {
+		delete(overrides, in.Set[0].GetRenames())
+		if err := t.moveOverrides(in.Set[0].GetRenames(), in.Set[0].Name); err != nil {
+			return err
+		}
+	}
 	for _, name := range slices.Concat(out.Added, out.Changed, out.Removed) {
 		if _, ok := overrides[name]; ok {
 			cli.Warn(t.c, "your override of "+name+" still applies; remove it with `"+t.suggest().Command("env unset --local %s", name)+"`")
@@ -192,7 +199,7 @@ func (t *target) showChange(in *conclavev1.ChangeVariablesRequest, out *conclave
 		return cli.ShowMessage(t.c, out, cli.Line(t.summary(out)))
 	}
 	text := changeview.Summary(out)
-	if len(in.Set) == 1 && in.Set[0].Renames != nil {
+	if isRename {
 		text = "renamed " + join([]string{in.Set[0].GetRenames()}) + " to " + in.Set[0].Name
 		if len(out.Changed) > 0 {
 			text += ", also in " + join(out.Changed)

@@ -52,6 +52,8 @@ type target struct {
 	all []*target
 	// announced is the selection that the command has last named.
 	announced string
+	// overridden has the services in which the user's override follows a rename.
+	overridden []project.Selection
 	// summary, if set, replaces the usual result of a change.
 	summary func(*conclavev1.VariableChanges) string
 }

@@ -15,8 +15,8 @@ func renameCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "rename OLD NEW", Short: "Rename a variable, and keep its value, age, note and kind", Args: cli.Positional("OLD", "NEW"),
 		Long: `Rename a variable, and keep its value, age, note, kind and leak mark.
-References to it in the environment get the new name. With several environments,
-either all of them change, or none.
+References to it in the environment, and your own overrides, get the new name.
+With several environments, either all of them change, or none.
 
 If a schedule, a preview or another service depends on the old name, the command
 names it, and changes nothing. Programs get the new name when they restart, so
@@ -26,6 +26,11 @@ deploy code that accepts both names first.`,
 	c.Flags().Bool("dry-run", false, "name the changes without making them")
 	return writingTarget(plural(cli.WithYes(c)), func(t *target, args []string) error {
 		in := &conclavev1.ChangeVariablesRequest{Set: []*conclavev1.VariableValue{{Name: args[1], Renames: &args[0], KeepValue: true, MustBeNew: true}}}
+		for _, each := range t.all {
+			if err := each.planOverrideMoves(args[0], args[1]); err != nil {
+				return err
+			}
+		}
 		if len(t.all) == 1 || t.dryRun() || c.Flags().Changed("propose") {
 			return t.change(in)
 		}

@@ -32,7 +32,7 @@ func removeEnvironmentCommand() *cobra.Command {
 	c := cli.WithYes(&cobra.Command{
 		Use: "remove TEAM ENV", Short: "Remove an environment from the team and its services", Args: cli.Positional("TEAM", "ENV"),
 		Long: `Remove an environment from the team and its services. This requires the admin role in
-all environments. It fails while secrets remain, unless you add --purge.`,
+all environments. It fails while variables remain, unless you add --purge.`,
 		Example: "  conclave team env remove web qa --purge",
 		RunE: onTeam(func(c *cobra.Command, path string, args []string) error {
 			remove := func(dryRun bool) (*conclavev1.TeamEnvironmentChange, error) {
@@ -43,39 +43,43 @@ all environments. It fails while secrets remain, unless you add --purge.`,
 			if err != nil {
 				return err
 			}
-			secrets := count(uint32(len(plan.Secrets)), "secret")
-			if len(plan.Secrets) > 0 && !purge {
-				return fmt.Errorf("%s still has %s, such as %s; add --purge to destroy all of them", args[1], secrets, cli.Printable(titlesOf([]string{plan.Mount + "/" + plan.Secrets[0]})[0]))
+			loss, err := lossOf(c, args[1], plan)
+			if err != nil {
+				return err
 			}
-			if err := cli.Confirm(c, "%s", removalQuestion(args[0], args[1], plan)); err != nil {
+			if len(plan.Secrets) > 0 && !purge {
+				return fmt.Errorf("%s still has %s; add --purge to see and destroy them", args[1], loss)
+			}
+			if err := cli.Confirm(c, "%s", removalQuestion(args[0], args[1], plan, loss)); err != nil {
 				return err
 			}
 			for i, name := range plan.Secrets {
 				if err := cli.Call(c, "delete", plan.Mount+"/metadata/"+name, new(conclavev1.Nothing), new(conclavev1.Nothing)); err != nil {
-					return fmt.Errorf("stopped at %s after destroying %d of %s, and kept the environment: %w", cli.Printable(name), i, secrets, err)
+					return fmt.Errorf("stopped at %s after %d of %d steps, and kept the environment: %w", cli.Printable(titlesOf([]string{plan.Mount + "/" + name})[0]), i, len(plan.Secrets), err)
 				}
 			}
 			r, err := remove(false)
 			if err != nil {
 				return err
 			}
-			l := lines{fmt.Sprintf("Removed %s from %s, and destroyed %s.", args[1], count(uint32(len(r.Services)), "service"), secrets)}
+			l := lines{fmt.Sprintf("Removed %s from %s, and destroyed %s.", args[1], count(uint32(len(r.Services)), "service"), loss)}
 			l.roles(r.Members)
 			return cli.ShowMessage(c, r, l.text(false))
 		}),
 	})
-	c.Flags().BoolVar(&purge, "purge", false, "permanently destroy the environment's secrets and their history")
+	c.Flags().BoolVar(&purge, "purge", false, "permanently destroy the environment's variables and their history")
 	return c
 }
 
-func removalQuestion(team, environment string, plan *conclavev1.TeamEnvironmentChange) cli.Line {
+func removalQuestion(team, environment string, plan *conclavev1.TeamEnvironmentChange, loss *loss) cli.Line {
 	var l, members lines
 	for _, m := range plan.Members {
 		members.add("%s (%s%s)", m.Name, m.PreviousRole, limitsOf(m))
 	}
 	l.add("This removes %s from the team %s.", environment, team)
-	l.list("Services whose servers and jobs there lose their credentials", plan.Services)
+	l.list("Services that lose it", plan.Services)
+	l.list("Programs and service tokens that lose their access", loss.users)
 	l.list("Members who lose their role there", members)
-	l.list("Secrets in "+plan.Mount+" that are destroyed permanently", plan.Secrets)
+	l.list("Destroyed permanently, with all earlier versions", loss.destroyed)
 	return l.text(false)
 }
