@@ -212,7 +212,7 @@ func TestInvitationGrantsNoMoreThanSettingThePassword(t *testing.T) {
 	ada := invited(r.Stage, "ada", "operator").accepted()
 	invited(r.Stage, "ben", "operator")
 	r.Op(engine.Write, "sys/teams/shop", `{"admins": ["ada"]}`)
-	r.By(ada.token(ada.passcode())).Rejects(engine.Write, invitationsPath, `{"name": "sam"}`, "auth/userpass/users/sam")
+	r.By(ada.token(ada.passcode())).Rejects(engine.Write, invitationsPath, `{"name": "sam"}`, "your team roles do not allow")
 	r.Policy("desk", `path "auth/userpass/users/*" { capabilities = ["create", "update", "delete"] }
 		path "auth/userpass/users/kim/totp" { capabilities = ["deny"] }`)
 	desk := r.By(r.NamedToken("desk", "desk").Token)

@@ -34,7 +34,7 @@ func TestRemovalLeavesNothingToANewEnvironment(t *testing.T) {
 	o.lead.Write(removeEnvironment, `{"environment": "prod"}`)
 	o.lead.Write("sys/teams/web/add-environment", `{"environment": "prod"}`)
 	o.lead.store(prod, "KEY", "example-next")
-	o.dana.Rejects(engine.Read, prodConfig, "", "prod/config")
+	o.dana.Rejects(engine.Read, prodConfig, "", "the viewer role in web (prod)")
 	o.dana.Rejects(engine.Read, at, "", "no such")
 }
 
