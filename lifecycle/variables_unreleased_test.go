@@ -361,7 +361,7 @@ func TestASetKeepsATargetUntilAllIncludersHaveReleasedItsRemoval(t *testing.T) {
 		s.expect(s.Op(engine.Read, "sys/readers/"+target, ""), "service:web/orders variable:URL (removal not released)")
 		writer := s.By(s.with("writer", `path "secret/data/web/orders/*" { capabilities = ["read", "update"] }
 			path "secret/data/web/common/*" { capabilities = ["read"] }`))
-		writer.Rejects(engine.Write, dev, setHost, "must be able to read all their targets")
+		writer.Rejects(engine.Write, dev, setHost, "must be able to read everything that they refer to")
 
 		s.Write(ordersApp+"/rollout", `{"action": "now"}`)
 		s.wantGrant(target, false)
@@ -395,7 +395,7 @@ func TestAPreviewNeedsTheTargetsOfUnreleasedRemovals(t *testing.T) {
 		s.run()
 		writer := s.By(s.with("writer", `path "secret/data/web/orders/*" { capabilities = ["read", "create", "update"] }`))
 		writer.Write(dev, unsetURL)
-		writer.Rejects(engine.Write, dev+"/previews/pr", setHost, "must be able to read all their targets")
+		writer.Rejects(engine.Write, dev+"/previews/pr", setHost, "must be able to read everything that they refer to")
 		s.expect(s.AuditText(), "unset_reference_to=")
 		s.run()
 		writer.Write(dev+"/previews/pr", setHost)

@@ -70,7 +70,7 @@ func (r *request) loginsCard(p *conclavev1.Person) view.Block {
 			view.Post("Revoke", link("account", "login", l.Id), "revoke").About("the login "+r.term("of "+view.Date(l.Created).Text, id)).If(!l.Current))
 	}
 	card := view.NewCard("Logins", t)
-	card.Note = "Browsers and terminals. Revoking a login also revokes its short-lived credentials."
+	card.Note = "Browsers and terminals. Revoking a login also revokes " + r.term("the credentials issued to it.", "its short-lived credentials.")
 	card.Actions = view.Cell{view.Post("Revoke all others", "account", "others").Danger().If(others > 0)}
 	return card
 }

@@ -182,7 +182,7 @@ func TestVariableEditsLoseNothing(t *testing.T) {
 		save("incomplete", skipOption).shows("Skipped C", ": added D.")
 	v.get(devEditor).review("file", "C=frozen\nD=", "incomplete", skipOption).shows("Skipped C", "Becomes empty").submit("Save to dev").follow("All environments").shows("Empty")
 	v.get(devEditor).save("file.0", "on", "Delete D", "on").shows("changed A; removed D").save("Name of A", "A_FILE")
-	v.get(orders).follow("Download").submit("Download orders.dev.env").shows("# A_FILE is a file", "second")
+	v.get(orders).follow("Download").shows("env export --allow-incomplete").submit("Download orders.dev.env").shows("# A_FILE is a file", "second")
 	w.callAs(w.operator, "delete", "sys/apps/web/orders/dev", nil) // or the target could not be deleted
 	w.callAs(w.operator, "delete", "secret/data/web/shared/dev/x", nil)
 	w.write("sys/services/web/orders", fields{})

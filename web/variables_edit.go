@@ -39,11 +39,13 @@ type assignment struct {
 	Renames   string `json:"renames,omitempty"`
 }
 
+const editCommand = "set NAME=VALUE --unset NAME"
+
 func editorPage(r *request, e environment) (*view.Page, error) {
 	page := r.serviceFrame(e.service).Add(variableChips(e.service, e.Name)).Add(warnings(r.addStatuses(e))...)
 	other := r.term("", " or ${"+path.Join(e.Mount, e.service.Owner, "shared", e.Name)+"/NAME#FIELD}")
 	page.Actions = view.Cell{view.Button("Download", e.link("download")).Unless(r.readDenial(e))}
-	form := r.changeForm(e, r.envCommand(e, "set NAME=VALUE --unset NAME"))
+	form := r.changeForm(e, r.envCommand(e, editCommand))
 	form.MoreTitle, form.More = "Paste a .env file", append([]view.Field{envFileField, expandField, skipField}, form.More...)
 	form.More[0].Required, form.MoreButton = false, view.Submit{Text: "Review the import", Do: "review"}
 	if e.Version == 0 {
@@ -69,7 +71,10 @@ func editorPage(r *request, e environment) (*view.Page, error) {
 		return nil, err
 	}
 	r.submit(form, func() error { return ed.act(form) })
-	form.Blocks = append(form.Blocks, &view.Variables{Rows: ed.shownRows(), Shared: ed.sharedRows(), Roles: e.Roles, Readable: e.Readable && len(e.Variables) > 0, ReadOnly: denial != ""})
+	form.Blocks = append(form.Blocks, &view.Variables{
+		Rows: ed.shownRows(), Shared: ed.sharedRows(), Roles: e.Roles, OffersRoles: len(e.Roles) > 0 || !r.onlyTeamRoles,
+		Readable: e.Readable && len(e.Variables) > 0, ReadOnly: denial != "",
+	})
 	return page.Add(view.NewCard("", form), help), nil
 }
 
@@ -191,6 +196,13 @@ func (ed *editor) act(form *view.Form) error {
 		return err
 	}
 	c.warnings, ed.frame.Warnings = append(ed.frame.Warnings, c.warnings...), nil // the top of the page can be out of sight
+	if rows := ed.edited(); len(rows) == 1 && rows[0].Was.Name != "" {
+		renamed := rows[0].Was
+		renamed.Name = rows[0].Name
+		if renamed == rows[0].VariableState {
+			form.Command = strings.Replace(form.Command, ed.envCommand(ed.env, editCommand), ed.envCommand(ed.env, "rename %s %s", rows[0].Was.Name, renamed.Name), 1)
+		}
+	}
 	return ed.reviewAndSave(ed.env, form, c)
 }
 

@@ -66,6 +66,9 @@ func downloadPage(r *request, e environment) (*view.Page, error) {
 		Fields: []view.Field{omitField}, Buttons: []view.Submit{{Text: "Download " + name, Denial: r.readDenial(e)}},
 		Cancel: e.service.link("show"), Command: r.envCommand(e, "export{incomplete?--allow-incomplete}"),
 	}
+	if slices.ContainsFunc(e.view().Entries, func(x *reference.Entry) bool { return x.File }) { // which the CLI omits
+		form.Command = r.envCommand(e, "export --allow-incomplete")
+	}
 	sent := false
 	r.submit(form, func() error {
 		text, err := r.export(e)

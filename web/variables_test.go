@@ -156,6 +156,6 @@ func TestADeclaredCredentialStaysHidden(t *testing.T) {
 	v.get(orders).follow("Promote VENDOR_NAME to staging").review().hides(value).submit("Save to staging").shows("added VENDOR_NAME")
 	v.get(orders).hides(value)
 	editor := v.get("services/variable?service=web/orders&env=staging")
-	editor.review("Name of VENDOR_NAME", "OTHER_NAME").shows("Save to staging").hides(value).submit("Save to staging").shows("added OTHER_NAME")
+	editor.review("Name of VENDOR_NAME", "OTHER_NAME").shows("Save to staging", "env rename VENDOR_NAME OTHER_NAME").hides(value).submit("Save to staging").shows("added OTHER_NAME")
 	v.get(orders).shows("OTHER_NAME").hides(value)
 }

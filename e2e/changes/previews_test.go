@@ -134,7 +134,7 @@ func TestAnEditRestartsServersButNoMigration(t *testing.T) {
 		server.Await("level=info")
 	}
 	for _, migration := range migrations {
-		migration.Await("LOG_LEVEL in secret/web/orders/dev/config changed", "level=info")
+		migration.Await("LOG_LEVEL in web/orders (dev) changed", "level=info")
 		migration.Stop()
 	}
 	if rows, err := os.ReadFile(table); string(rows) != strings.Repeat("row\n", len(migrations)) {

@@ -114,9 +114,10 @@ func TestFirstManual(t *testing.T) {
 	r.hire()
 	r.takeAdvice()
 	r.makeMistakes(everydayCommands)
-	if testsize.Short() { // the test cannot reach the loopback address of a Debian host
+	if testsize.Short() { // the test cannot reach the loopback address of a Debian host, whose log has systemd's words
 		r.browse("sam")
 		r.browse("kim")
+		r.shown = append(r.shown, shown{"the log of web1", r.terminal("web1").run("grep ^conclave: ~/log")})
 	}
 	r.makeMistakes(removals)
 	checkVocabulary(t, r.shown)
@@ -159,7 +160,7 @@ func localSite(t *testing.T, password string) site {
 	functions := map[string]string{
 		"server": `sudo() { [[ $1 == dpkg ]] || "$@" --timeout 2m --config ` + m.node.ConfigFile() + "; }",
 		"web1": `sudo() { "$@"; }
-			systemctl() { (set -a; . ~/shop.env; exec $(sed -n 's/^ExecStart=//p' ~/shop.service)) </dev/null &>~/log & }`,
+			systemctl() { touch ~/log; (set -a; . ~/shop.env; exec $(sed -n 's/^ExecStart=//p' ~/shop.service)) </dev/null &>~/log & }`,
 	}
 	return site{
 		backup: m.Dir + "/backups", rebootServer: m.reboot, databaseURL: pg.URL("shop", password, "shop"), showLog: "cat ~/log",

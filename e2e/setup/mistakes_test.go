@@ -75,12 +75,29 @@ sam: ! conclave env unset SENTRY_DSN
 sam: conclave env leaked STRIPE_KEY
 sam: conclave env leaked SESSION_KEY --dry-run
 sam: ! conclave run --only TYPO -- true
+sam: ! conclave init
+sam: ! conclave secrets
+sam: id=$(conclave env set PORT=1 --env prod --propose Again |& awk '/^Proposed/ {print $2}'); conclave approval show $id; conclave approval cancel $id; ! conclave approval approve $id
+sam: conclave env inspect MAIL_KEY
+kim: ! conclave env rotate NOTHING
+kim: ! conclave access offboard sam
+ada: eval "$(conclave team remove web ada --dry-run | grep 'conclave access offboard') --dry-run" &>~/answer || grep -q 'cannot offboard yourself' ~/answer
+sam: conclave env set TLS_KEY=@'my values.env' --file; ! conclave env export
+web1: conclave whoami
+web1: ! CONCLAVE_SERVICE=${CONCLAVE_SERVICE:0:300} conclave run -- true
 web1: ! conclave env set PORT=1
 web1: ! conclave run --env dev -- true
 `
 
-// removals end the schedule that the console's pages show.
-const removals = "sam: ! conclave env set SESSION_KEY=other && ! conclave env rename SESSION_KEY COOKIE_KEY"
+// removals end the schedule that the console's pages show, and limit Sam to one service.
+const removals = `
+sam: ! conclave env set SESSION_KEY=other && ! conclave env rename SESSION_KEY COOKIE_KEY
+kim: conclave team remove web sam &>/dev/null; conclave team add web sam --role developer --env dev --service shop --yes
+kim: conclave env init web/mail --shared; conclave env set --service web/mail MAIL_PORT=25
+sam: ! conclave env include web/mail --yes
+kim: conclave env include web/mail
+ada: conclave aws-api enable secret --context ops >/dev/null; conclave env include web/mail --service web/api --dry-run |& grep 'AWS Secrets Manager' >/dev/null
+`
 
 // hire gives Sam his roles again, and invites a second admin.
 func (r *reader) hire() {

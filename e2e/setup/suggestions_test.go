@@ -30,7 +30,7 @@ var (
 func (r *reader) suggestionsIn(terminal, output string) (all []suggestion) {
 	for _, m := range suggestedCommand.FindAllStringSubmatchIndex(output, -1) {
 		s := suggestion{terminal, string(suggestedCommand.ExpandString(nil, "$1$2$3$4", output, m))}
-		if s.command == "conclave run" || s.command == "conclave login" { // a sentence about the command
+		if s.command == "conclave run" || s.command == "conclave login" || strings.HasSuffix(output[:m[0]], "unknown command ") { // a sentence about the command
 			continue
 		}
 		if to := addressee.FindStringSubmatch(output[:m[0]]); to != nil && strings.EqualFold(to[1], "operator") {

@@ -18,7 +18,7 @@ import (
 // English, and a few exceptions. Any other word is taken for an internal term.
 type vocabulary struct {
 	stems map[string]bool
-	// phrases are the glossary's terms of several words that the pages do not have.
+	// phrases are the terms of several words that the pages do not have, most from the glossary.
 	phrases []string
 }
 
@@ -87,6 +87,11 @@ func newVocabulary(t *testing.T) vocabulary {
 			terms[stem(term)] = true
 		} else if !strings.Contains(pages, term) {
 			v.phrases = append(v.phrases, term)
+		}
+	}
+	for _, phrase := range []string{"first-operator", "from a role", "machine login", "operator certificate", "service string", "short-lived credential"} {
+		if !strings.Contains(pages, phrase) {
+			v.phrases = append(v.phrases, phrase)
 		}
 	}
 	for _, w := range strings.Fields(strings.Join(lines(t, "ordinary-words.txt"), " ")) {

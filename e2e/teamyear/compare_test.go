@@ -134,7 +134,7 @@ func (y *year) compareReaders(report string, s *secret, credential string, reade
 // move has discarded, and the report says so.
 func (y *year) disclaimed(s *secret, credential string, at time.Time, notes []string) bool {
 	isOld, isGone := y.now().Sub(at) >= memory, at.Before(s.leftBehind[credential])
-	return isOld && mentions(notes, "90 days") || isGone && mentions(notes, "a move has left behind")
+	return isOld && mentions(notes, "90 days") || isGone && mentions(notes, "before it was moved")
 }
 
 func (y *year) compareDependents(s *secret) {

@@ -50,7 +50,7 @@ type Step struct {
 
 // Steps begins with the remaining access, through which the person could read new values.
 func Steps(r *conclavev1.MemberReport) []Step {
-	own, operator := Step{Heading: "Revoke what remains"}, Step{Heading: "Ask an operator to run", ForOperator: true}
+	own, operator := Step{Heading: "Revoke what remains"}, Step{Heading: "Ask an operator to run (with --context ops, if they use that flag)", ForOperator: true}
 	for _, x := range r.Remains {
 		step := &own
 		if x.NeedsOperator {

@@ -68,12 +68,16 @@ func ParseInvitation(token string) (*conclavev1.EnrollmentInvitation, error) {
 
 // parse ignores whitespace, which mail and terminals add to long lines.
 func parse(token, prefix, kind string) (*conclavev1.EnrollmentInvitation, error) {
+	article := "an"
+	if prefix == servicePrefix {
+		article = "a"
+	}
 	if len(token) > maxLength {
-		return nil, fault.New(fault.Invalid, "this is not an %s: it is longer than 16 KiB", kind)
+		return nil, fault.New(fault.Invalid, "this is not %s %s: it is longer than 16 KiB", article, kind)
 	}
 	text, ok := strings.CutPrefix(strings.Join(strings.Fields(token), ""), prefix)
 	if !ok {
-		return nil, fault.New(fault.Invalid, "this is not an %s, which starts with %q", kind, prefix)
+		return nil, fault.New(fault.Invalid, "this is not %s %s, which starts with %q", article, kind, prefix)
 	}
 	errDamaged := fault.New(fault.Invalid, "the %s is incomplete or mistyped; copy it again", kind)
 	b, err := base64.RawURLEncoding.DecodeString(text)

@@ -28,7 +28,7 @@ func ParseService(text string) (in *conclavev1.EnrollmentInvitation, token strin
 		rest, token, _ = strings.Cut(rest, ".")
 		text = servicePrefix + rest
 	}
-	if in, err = parse(text, servicePrefix, "app's service string"); err != nil {
+	if in, err = parse(text, servicePrefix, "service token"); err != nil {
 		return nil, "", err
 	}
 	isComplete := token == ""

@@ -51,10 +51,30 @@ func Import(text []byte, o Options) (values map[string]string, warnings []string
 		return nil, nil, errors.New(advice)
 	}
 	f, err := parse(text, o.Expand)
-	if err != nil {
-		return nil, nil, err
+	if err == nil {
+		return f.check(o)
 	}
-	return f.check(o)
+	if f.isDotenv && !o.AllowIncomplete && !errors.Is(err, errTooMany) { // so that one edit fixes the file
+		names, _ := dotenv.NamesIn(string(text)) // err has the invalid lines
+		for _, name := range names[:min(len(names), maxImport)] {
+			if dotenv.Steers(strings.ToUpper(name)) {
+				f.skipped = append(f.skipped, steering(name))
+			}
+		}
+		err = errors.Join(err, f.rejectSkipped())
+	}
+	return nil, nil, err
+}
+
+func steering(name string) string {
+	return fmt.Sprintf("%s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", name)
+}
+
+func (f file) rejectSkipped() error {
+	if f.skipped == nil {
+		return nil
+	}
+	return fmt.Errorf("an import skips these values; remove them from the file, or add --allow-incomplete:\n%s", strings.Join(f.skipped, "\n"))
 }
 
 // check applies the rules that all formats share.
@@ -69,15 +89,15 @@ func (f file) check(o Options) (values map[string]string, warnings []string, err
 		case v.Value == "<hidden-by-infisical>":
 			return nil, nil, fmt.Errorf("the export hides the value of %.80q; export as somebody who can read it", v.Name)
 		case dotenv.Steers(strings.ToUpper(v.Name)):
-			f.skipped = append(f.skipped, fmt.Sprintf("%s, which changes how programs run; set it where you start the program: %[1]s=... conclave run -- COMMAND", v.Name))
+			f.skipped = append(f.skipped, steering(v.Name))
 			continue
 		case escapedPEM.MatchString(v.Value):
 			warnings = append(warnings, fmt.Sprintf(`%.80q has the text \n instead of line breaks; if your program needs line breaks, put the value in double quotes, or import a JSON export`, v.Name))
 		}
 		values[v.Name] = v.Value
 	}
-	if f.skipped != nil && !o.AllowIncomplete {
-		return nil, nil, fmt.Errorf("an import skips these values; remove them from the file, or add --allow-incomplete:\n%s", strings.Join(f.skipped, "\n"))
+	if err := f.rejectSkipped(); err != nil && !o.AllowIncomplete {
+		return nil, nil, err
 	}
 	for _, skipped := range f.skipped {
 		warnings = append(warnings, "skipped "+skipped)

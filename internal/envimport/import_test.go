@@ -41,6 +41,14 @@ func TestASkippedValueRejectsTheFile(t *testing.T) {
 	}
 }
 
+func TestInvalidLinesAndSkippedValuesAreReportedTogether(t *testing.T) {
+	t.Parallel()
+	_, _, err := Import([]byte("PRICE=$5\nNODE_OPTIONS=hunter2\n"), Options{})
+	if text := fmt.Sprint(err); !strings.Contains(text, "line 1") || !strings.Contains(text, "NODE_OPTIONS, which") || strings.Contains(text, "hunter2") {
+		t.Error(text)
+	}
+}
+
 func TestImportNamesTheCause(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{

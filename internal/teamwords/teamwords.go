@@ -7,8 +7,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
-// servicePath matches the variables of an environment or a preview, and a field of another secret.
-var servicePath = lazyregexp.New(`[\w./-]+/([\w-]+/[\w-]+)/([\w-]+)/(?:config\b|previews/([\w.-]*\w)|(\w+#\w+))`)
+// servicePath matches the variables of an environment or a preview, a field of another secret, and
+// the secret of a scheduled variable.
+var servicePath = lazyregexp.New(`[\w./-]+/([\w-]+/[\w-]+)/([\w-]+)/(?:config\b|previews/([\w.-]*\w)|(\w+#\w+|[A-Z][A-Z\d_]*\b))`)
 
 // Titles replaces the paths of services' secrets with names such as "web/shop (dev)". The text must
 // have no command that takes a path.

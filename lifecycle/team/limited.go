@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/advice"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/teamwords"
 	"github.com/conclave-secrets/conclave/lifecycle/app"
 )
 
@@ -276,9 +277,14 @@ func (r *request) follow(t *team, x role) error {
 	added.Rules = slices.DeleteFunc(added.Rules, func(rule *policy.Rule) bool { return had(rule.Path) })
 	for _, m := range members {
 		for _, g := range grants {
-			if !had(g.Path) {
-				r.call.Warn("This also lets %s, who has a role for this service, read %s", m.name, r.targetOf(g))
+			if had(g.Path) {
+				continue
 			}
+			target := r.targetOf(g)
+			if r.by.HasOnlyTeamRoles(r.tx.View) {
+				target = teamwords.Titles(target)
+			}
+			r.call.Warn("This also lets %s, who has a role for this service, read %s", m.name, target)
 		}
 		if len(added.Rules) > 0 {
 			err = cmp.Or(err, r.checkPrecedence(t, x, added, m))

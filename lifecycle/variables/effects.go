@@ -10,6 +10,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/credential/variables"
+	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/core/iam/guard"
 	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
@@ -114,7 +115,11 @@ func (r *request) noteOwnEffect(p *change, x effect, changed map[string]bool) er
 	r.noteLostShared(x)
 	unguarded, err := r.query().UnguardedTargets(x.place(), written)
 	r.notes = append(r.notes, unguarded...)
-	if len(x.before.Sets) == 0 && len(x.after.Sets) > 0 {
+	if err != nil || len(x.before.Sets) > 0 || len(x.after.Sets) == 0 {
+		return err
+	}
+	servesAWS, err := awssession.Enabled(r.tx)
+	if servesAWS {
 		r.notes = append(r.notes, "a program that uses Conclave in place of AWS Secrets Manager cannot get shared sets, and can no longer read these variables")
 	}
 	return err

@@ -238,7 +238,7 @@ func (l *leak) findEarlier(ctx context.Context, home *inventory.Item) error {
 	found, err := l.search(ctx, "earlier versions", func(ctx context.Context, q *resolver.Query) ([]resolver.Copy, error) {
 		return q.EarlierCopies(ctx, func(s reference.Scope) resolver.Matcher { return wanted[s.Owner] })
 	})
-	l.out.Notes = append(l.out.Notes, "Earlier versions were searched only for distinctive values, in the team's secrets that you can change.")
+	l.out.Notes = append(l.out.Notes, "Earlier versions were searched only for values that look random, in the team's secrets that you can change.")
 	for _, c := range found {
 		if !l.allowMark(c.Item, l.in.Undo) { // a mere reader must learn nothing about a deleted version
 			continue

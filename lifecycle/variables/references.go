@@ -84,7 +84,11 @@ func (s *Store) Admit(call *engine.Call, references []*conclavev1.Reference) err
 	}
 	for name, p := range reference.Others(references) {
 		if err := r.query().MayRead(reference.PlaceOf(p)); err != nil {
-			return naming(name, p, fault.New(fault.KindOf(err), "%s; a writer of these variables must be able to read all their targets", fault.From(err).Msg))
+			cause := strings.TrimPrefix(fault.From(err).Msg, "permission denied: ") + "; a writer of these variables must be able to read everything that they refer to"
+			if reference.IsSetName(name) && r.caller.HasOnlyTeamRoles(r.tx.View) {
+				return fault.New(fault.KindOf(err), "the shared set %s cannot be included: %s", name, cause)
+			}
+			return naming(name, p, fault.New(fault.KindOf(err), "%s", cause))
 		}
 	}
 	return nil

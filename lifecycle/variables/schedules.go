@@ -101,7 +101,11 @@ func (r *request) locate() (x credential, err error) {
 		if err := r.locateSecret(&x, name); !fault.Is(err, fault.NotFound) {
 			return x, err
 		}
-		return x, cmp.Or[error](unreadable, fault.New(fault.NotFound, "%s has no variable or adopted secret %.80q; see '%s'", x.home, name, x.home.scope().Command("env list")))
+		kinds := "variable or adopted secret"
+		if r.caller.HasOnlyTeamRoles(r.tx.View) {
+			kinds = "variable"
+		}
+		return x, cmp.Or[error](unreadable, fault.New(fault.NotFound, "%s has no %s %.80q; see '%s'", x.home, kinds, name, x.home.scope().Command("env list")))
 	}
 	x.variable, x.all = all[i], all
 	if x.variable.Set != "" {

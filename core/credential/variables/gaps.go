@@ -27,7 +27,7 @@ const (
 	// These name no secret.
 	gapUnreadable = "Secrets that you cannot read were not searched."
 	gapOutside    = "Values in or from secrets that you cannot read."
-	gapPurged     = "Purged secrets, removed previews, and the versions that a move has left behind, cannot be searched."
+	gapPurged     = "Purged secrets, removed previews, and what a secret contained before it was moved, cannot be searched."
 )
 
 // gaps collects what a result does not cover.

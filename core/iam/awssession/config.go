@@ -114,9 +114,15 @@ func (s *Store) isMounted(v *state.View, path string, types ...string) bool {
 
 func deleteConfig(_ context.Context, call *engine.Call, _ *conclavev1.Nothing) (*conclavev1.Nothing, error) {
 	tx := state.Whole(call.Tx)
-	_, enabled, err := tx.Get(configPath)
+	enabled, err := Enabled(tx)
 	if enabled {
 		tx.Delete(configPath)
 	}
 	return new(conclavev1.Nothing), err
+}
+
+// Enabled reports whether the namespace serves the API.
+func Enabled(tx *state.Tx) (bool, error) {
+	_, enabled, err := tx.Get(configPath)
+	return enabled, err
 }

@@ -8,6 +8,8 @@ type Variables struct {
 	Shared []SharedVariable
 	// Roles are the suggestions for VariableState.Role.
 	Roles []string
+	// OffersRoles adds the type AsRole.
+	OffersRoles bool
 	// Readable offers to reveal the stored values.
 	Readable bool
 	// ReadOnly hides the controls that edit.

@@ -54,7 +54,7 @@ func approvalShow() *cobra.Command {
 			if r.Proposal != nil {
 				return showProposal(c, r)
 			}
-			return cli.ShowMessage(c, r, approvalText(r))
+			return cli.ShowMessage(c, r, approvalText(c, r))
 		},
 	}
 }
@@ -73,14 +73,27 @@ func actorText(a *conclavev1.Actor) string {
 	return a.GetName() + " (" + strings.Join(shown, ", ") + ")"
 }
 
-func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
+// holdersOf names the people with a team's role, such as team.web.prod.admin.
+func holdersOf(group string) string {
+	if parts := strings.Split(group, "."); len(parts) == 4 && parts[0] == "team" {
+		return fmt.Sprintf("the %ss of %s (%s)", parts[3], parts[1], parts[2])
+	}
+	return group
+}
+
+func approvalText(c *cobra.Command, r *conclavev1.ApprovalRequest) cli.Sections {
+	inTeamWords := cli.HasOnlyTeamRoles(c)
 	fields := cli.NewTable("FIELD", "VALUE")
 	fields.Add("state", stateText(r))
 	fields.Add("request", operationText(r))
 	if r.Version != 0 {
 		fields.Add("version", fmt.Sprint(r.Version))
 	}
-	fields.Add("requester", actorText(r.Requester))
+	if inTeamWords {
+		fields.Add("requester", r.Requester.GetName())
+	} else {
+		fields.Add("requester", actorText(r.Requester))
+	}
 	fields.Add("reason", r.Reason)
 	fields.Add("expires", cli.FormatTime(r.Expires.AsTime()))
 	if r.Url != nil {
@@ -89,7 +102,11 @@ func approvalText(r *conclavev1.ApprovalRequest) cli.Sections {
 	for _, f := range r.Factors {
 		var names []string
 		for _, a := range f.Approvers {
-			names = append(names, a.Name)
+			if inTeamWords && a.Group {
+				names = append(names, holdersOf(a.Name))
+			} else {
+				names = append(names, a.Name)
+			}
 		}
 		fields.Add("approvals", fmt.Sprintf("%d of %d from %s", f.Given, f.Approvals, strings.Join(names, ", ")))
 	}
@@ -147,7 +164,7 @@ request needs --kind. With --kind, a name can replace the ID:
 				return giveRole(c, r, in)
 			}
 			if yes, _ := c.Flags().GetBool("yes"); r.CanApprove && !yes {
-				c.PrintErrln(approvalText(r))
+				c.PrintErrln(approvalText(c, r))
 				if err := cli.Confirm(c, "This lets %s run the request once.", cli.Printable(r.Requester.GetName())); err != nil {
 					return err
 				}

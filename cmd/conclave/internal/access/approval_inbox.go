@@ -115,7 +115,9 @@ func findOther(c *cobra.Command, id string, notFound error) (inbox.Item, error) 
 func (a Approvers) approveUnknown(c *cobra.Command, id string, notFound error) error {
 	x, err := findOther(c, id, notFound)
 	if err != nil {
-		c.PrintErrln("To approve by a name, such as an incident, or what you cannot list, add --kind.")
+		if !cli.HasOnlyTeamRoles(c) {
+			c.PrintErrln("To approve by a name, such as an incident, or what you cannot list, add --kind.")
+		}
 		return err
 	}
 	if !cli.MayAsk(c) {

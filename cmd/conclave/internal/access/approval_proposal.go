@@ -56,7 +56,7 @@ func showProposal(c *cobra.Command, r *conclavev1.ApprovalRequest) error {
 	if r.CanApprove && !p.Request.CanApprove {
 		changes += "Cannot be applied: " + cli.Printable(p.Request.CannotApprove)
 	}
-	text := approvalText(p.Request)
+	text := approvalText(c, p.Request)
 	if changes != "" {
 		text = append(text, printableLines(changes))
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"path"
 	"strings"
 	"time"
 
@@ -68,10 +69,15 @@ func WhoamiCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			isShort := !showsPaths && term.IsTerminal(int(os.Stdout.Fd()))
+			if s := config.Service; isShort && s != nil && config.Token != "" {
+				reads := path.Dir(s.App) + " (" + path.Base(s.App) + ")"
+				return cli.Show(c, v, cli.Facts{{"Service token", v.Name}, {"Reads", reads}, {"Expires", cli.FormatTime(v.Expires)}, {"Cluster", strings.Join(v.Addresses, ", ")}})
+			}
 			rest := cli.Sections{paths.Or(cli.Facts{})}
 			if person := new(conclavev1.Person); cli.Request(c.Context(), cluster, "read", "sys/people/self", new(conclavev1.Nothing), person) == nil {
 				v.Person, _ = protojson.MarshalOptions{UseProtoNames: true}.Marshal(person) // it was just decoded
-				if isShort := !showsPaths && term.IsTerminal(int(os.Stdout.Fd())); isShort && cli.HasOnlyTeamRoles(c) {
+				if isShort && cli.HasOnlyTeamRoles(c) {
 					facts := cli.Facts{{"Name", v.Name}, {"Login expires", cli.FormatTime(v.Expires)}, {"Cluster", strings.Join(v.Addresses, ", ")}}
 					return cli.Show(c, v, append(cli.Sections{facts}, describePerson(person)...))
 				} else if isShort {

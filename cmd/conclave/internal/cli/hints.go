@@ -34,7 +34,7 @@ var CommandHints = map[string]string{
 	"conclave secrets download":          "conclave env export",
 	"conclave secrets upload":            "conclave env import",
 	"conclave get":                       "conclave kv get",
-	"conclave init":                      "conclave operator init",
+	"conclave init":                      "conclave env init TEAM/NAME",
 	"conclave operator raft":             "conclave operator members",
 	"conclave operator raft join":        "conclave operator join",
 	"conclave operator raft remove-peer": "conclave operator remove NODE",
@@ -94,8 +94,8 @@ func deniedHint(c *cobra.Command, err error) string {
 	if !lacksPermission(err) {
 		return ""
 	}
-	if config, _ := Config(c); HasOperatorContext(ContextName(c), config) {
-		return "To act as an operator, add --context " + OperatorContextOf(ContextName(c)) + "."
+	if ops := OwnOperatorContext(c); ops != "" {
+		return "To act as an operator, add --context " + ops + "."
 	}
 	return deniedHints[c.CommandPath()]
 }

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/crypto/ca"
 )
@@ -30,4 +32,12 @@ func HasOperatorContext(name string, login client.Config) bool {
 	}
 	who, _ := ca.Identify(leaf)
 	return who.Cluster == login.Cluster
+}
+
+// OwnOperatorContext returns the context with which the caller acts as an operator, or "".
+func OwnOperatorContext(c *cobra.Command) string {
+	if config, _ := Config(c); HasOperatorContext(ContextName(c), config) {
+		return OperatorContextOf(ContextName(c))
+	}
+	return ""
 }

@@ -33,9 +33,10 @@ var titles sync.Map
 // NameSecret says which environment a secret stands for. The SDK and the agent know only its path.
 func NameSecret(path, title string) { titles.Store(path, title) }
 
-// withTitles replaces the paths that begin the parts of an error, for a caller who knows none.
+// withTitles replaces the paths that begin the parts of an error, and omits namespaces, for a
+// caller who knows neither.
 func withTitles(c *cobra.Command, text string) string {
-	named := text
+	named := strings.Replace(text, "belongs to another namespace or to other people", "belongs to other people", 1)
 	for path, title := range titles.Range {
 		named = strings.ReplaceAll(named, path.(string)+": ", title.(string)+": ")
 	}

@@ -16,7 +16,15 @@ import (
 func SecretsCommand() *cobra.Command {
 	disable := mountDisable()
 	disable.Example = "  conclave secrets disable team"
-	return cli.Group("secrets", `Use "conclave mount" with Vault's syntax`, secretsEnable(), disable, mountList(), mountTune("secrets"))
+	c := cli.Group("secrets", `Use "conclave mount" with Vault's syntax`, secretsEnable(), disable, mountList(), mountTune("secrets"))
+	group := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if len(args) == 0 { // Doppler and Infisical list the variables
+			return cli.Usagef("to list variables, see `conclave env list --help`")
+		}
+		return group(c, args)
+	}
+	return c
 }
 
 // mountSettings are the flags that enable and tune have in common.

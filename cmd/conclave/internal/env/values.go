@@ -67,8 +67,13 @@ func (t *target) readOwn() (*reference.Environment, error) {
 func (t *target) exported(e *reference.Environment) (map[string]string, error) {
 	values := map[string]string{}
 	var omitted []string
+	kind := "a file"
 	for _, x := range e.Entries {
-		if x.File && !x.Is(reference.FromOverride) || reference.Roles(x.Reference) != nil {
+		isIssued := reference.Roles(x.Reference) != nil
+		if isIssued {
+			kind = "a file or a short-lived credential"
+		}
+		if x.File && !x.Is(reference.FromOverride) || isIssued {
 			omitted = append(omitted, x.Name)
 			continue
 		}
@@ -79,7 +84,7 @@ func (t *target) exported(e *reference.Environment) (map[string]string, error) {
 		values[x.Name] = v.Value
 	}
 	if omitted != nil {
-		return values, cli.Incomplete(t.c, "an export omits %s, because a file or a short-lived credential needs `conclave run`", join(omitted))
+		return values, cli.Incomplete(t.c, "an export omits %s, because %s needs `conclave run`", join(omitted), kind)
 	}
 	return values, nil
 }

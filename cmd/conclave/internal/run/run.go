@@ -202,6 +202,9 @@ func runWithSecrets(c *cobra.Command, o agent.Options) (err error) {
 	if err := cmp.Or(tokenErr, err); err != nil {
 		return err
 	}
+	if service != nil {
+		o.Log = withTitles(o.Log, *service, o.Paths[0])
+	}
 	o.LockDirectory = lockDirectory(c)
 	o.Ready, o.Worker, o.AwaitLogin = cli.Spinner.Stop, databaseWorker(cluster, o.Log), rotator.AwaitLogin
 	code, err := runAskingForDisk(c, cluster, o)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/internal/teamwords"
 )
 
 // selectService returns nil if the flags name the secrets. Then no project file or override is
@@ -77,4 +80,14 @@ func useService(c *cobra.Command, cluster *client.Client, s project.Selection, c
 	}
 	o.Log("%s", text)
 	return nil
+}
+
+// withTitles names the secrets of the service's team as the team does. The agent knows only their
+// paths, such as that of the service's own variables.
+func withTitles(log logger, s project.Selection, own string) logger {
+	mount, _, _ := strings.CutLast(own, "/"+s.Service+"/"+s.Environment+"/")
+	ofTeam := regexp.MustCompile(regexp.QuoteMeta(mount+"/"+path.Dir(s.Service)) + `/\S+`)
+	return func(format string, args ...any) {
+		log("%s", ofTeam.ReplaceAllStringFunc(fmt.Sprintf(format, args...), teamwords.Titles))
+	}
 }

@@ -134,7 +134,7 @@ A name that several people have is rejected.`,
 				return err
 			}
 			if !in.DryRun {
-				if err := cli.Confirm(c, "This disables %s, and revokes their tokens and leases.", cli.Printable(in.Person)); err != nil {
+				if err := cli.Confirm(c, "This disables %s, and revokes their tokens with the credentials issued to them.", cli.Printable(in.Person)); err != nil {
 					return err
 				}
 			}

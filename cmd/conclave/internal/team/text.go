@@ -198,8 +198,14 @@ func (l *lines) remains(r *conclavev1.MemberReport) {
 
 func (l *lines) steps(c *cobra.Command, r *conclavev1.MemberReport) {
 	for _, s := range accessreport.Steps(r) {
+		ops := ""
+		if s.ForOperator {
+			ops = cli.OwnOperatorContext(c)
+		}
 		for i, command := range s.Commands {
-			if !s.ForOperator { // who has another context
+			if ops != "" {
+				s.Heading, s.Commands[i] = "Run as an operator", cli.Addressed(c, advice.WithFlag(command, "context", ops))
+			} else if !s.ForOperator { // who has another context
 				s.Commands[i] = cli.CommandLine(c, strings.TrimPrefix(command, "conclave "))
 			}
 		}
