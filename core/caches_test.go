@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
+	"github.com/conclave-secrets/conclave/core/access"
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/core/iam/awssession"
 	"github.com/conclave-secrets/conclave/core/state"
@@ -78,7 +79,11 @@ func useCaches(w *scenario.Workload, in *scenario.Stage) {
 	r.Certificate, r.Token = pair.Certificate, ""
 	_, _ = in.Do(r)
 	in.MountPKI()
+	w.Op(engine.Write, "sys/services/web/shop", `{}`)
 	root, _ := state.From(w.Node.FSM.State())
+	if _, err := w.Services.Readers.Notice(root, &access.Caller{Policies: []string{"app.web.shop.dev"}}, "instance", nil); err != nil {
+		w.Fatal(err)
+	}
 	for _, search := range w.Services.Tokens.Domain().Tidy {
 		search.Find(root, w.Node.Now())
 	}

@@ -46,7 +46,7 @@ func TestScheduledValueInheritsADeny(t *testing.T) {
 		s.Policy("importer", `path "secret/history/*" { capabilities = ["create", "update"] }`)
 		token := s.NamedToken("erin", "team.web.prod.admin", "importer", "no-shop").Token
 		erin := s.By(token)
-		erin.Rejects(engine.Write, "sys/variables/web/mail/prod", refer, "denied")
+		erin.Rejects(engine.Write, "sys/variables/web/mail/prod", refer, "you cannot read it")
 		s.Write("sys/variables/web/mail/prod", refer)
 		erin.Rejects(engine.Write, "sys/apps/web/mail/prod/tokens", `{"name": "mine"}`, "more access than you")
 

@@ -17,7 +17,7 @@ func TestALimitedRoleAddsToAWiderOne(t *testing.T) {
 	for _, name := range []string{"ann", "bob"} {
 		lead.write("sys/teams/web/add-limited", `{"member": "`+name+`", "role": "viewer", "environments": ["prod"], "service": "shop"}`)
 	}
-	operator.login(`{"name": "ann"}`).rejects(config, change, "update")
+	operator.login(`{"name": "ann"}`).rejects(config, change, "the developer role in web (prod)")
 	lead.write(add, `{"member": "staff:oncall", "group": true, "role": "admin", "environments": ["prod"]}`)
 	ann := operator.login(`{"name": "ann", "member_group_ids": ["oncall"]}`)
 	ann.write(config, change)
@@ -39,7 +39,7 @@ func TestALimitedRoleAddsToAWiderOne(t *testing.T) {
 			operator.policy(name, `path "secret/data/web/shop/prod/*" { capabilities = ["read"] }`)
 		}
 	}
-	ann.rejects(config, change, "update")
+	ann.rejects(config, change, "your team roles do not allow")
 }
 
 // The figure is the ratio of the two results.

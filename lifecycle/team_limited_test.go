@@ -94,7 +94,7 @@ func TestLimitedRoleIssuesOnlyAfterOptIn(t *testing.T) {
 	}
 	give("developer", 600)
 	carl := operator.login(`{"name": "carl"}`)
-	carl.Rejects(engine.Read, "db/creds/web.dev.shop", "", "db/creds/web.dev.shop")
+	carl.Rejects(engine.Read, "db/creds/web.dev.shop", "", "your team roles do not allow")
 	operator.write("sys/teams/web", `{"short_lived": true}`)
 	carl.Rejects(engine.Read, "db/creds/web.dev.other", "", "requires the developer role")
 	if l := carl.lease("dev"); l.Ttl > 600 {
@@ -115,7 +115,7 @@ func TestLimitedRoleTakesNothingAway(t *testing.T) {
 	lead.write(add, `{"member": "staff", "group": true, "role": "developer", "environments": "dev"}`)
 	lead.write(addLimited, fmt.Sprintf(one, "ann", "dev"))
 	operator.login(`{"name": "ann", "member_group_ids": ["staff"]}`).write("secret/data/web/orders/dev/config", `{"data": {"A": "1"}}`)
-	operator.login(`{"name": "ann"}`).rejects("secret/data/web/orders/dev/config", `{"data": {"A": "2"}}`, "update")
+	operator.login(`{"name": "ann"}`).rejects("secret/data/web/orders/dev/config", `{"data": {"A": "2"}}`, "the developer role in web (dev)")
 }
 
 // Extending a role without repeating its service gave all services.

@@ -230,7 +230,7 @@ func TestActivityNamesPersonObjectAndExpiry(t *testing.T) {
 		"gave staff:ann the developer role in prod until ", "lost the developer role in prod, which expired",
 		"shared web/shop (prod) with staff:ann until ", "stopped sharing web/shop (prod) with staff:ann",
 		"replaced the leaked value of PAY_KEY in web/shop (prod)", "saved the schedule of SESSION_KEY in web/shop (prod)",
-		"marked SESSION_KEY in web/shop (prod) as leaked, and started its rotation", "changed the login job of web/shop (prod)",
+		"marked SESSION_KEY in web/shop (prod) as leaked, and started its rotation", "saved the machine login job of web/shop (prod)",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("want %q in:\n%s", want, text)

@@ -25,7 +25,7 @@ func TestRenameKeepsAgeNoteAndKind(t *testing.T) {
 		s.Write(dev+"/annotate", `{"variable": "API_KEY", "note": "Billing"}`)
 		s.Write(dev+"/annotate", `{"variable": "REGION", "declared": "setting"}`)
 		stored := s.info(dev, "API_KEY").GetOldest().AsTime()
-		time.Sleep(time.Hour)
+		<-time.After(time.Hour)
 
 		s.expect(s.Write(dev, "%s", rename("API_KEY", "VENDOR_NAME")), "changed:[URL]", "removed:[API_KEY]")
 		if v := s.info(dev, "VENDOR_NAME"); !v.GetOldest().AsTime().Equal(stored) || v.GetNote() != "Billing" || v.GetKind() != "credential" {

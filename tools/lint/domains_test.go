@@ -36,7 +36,8 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) { checkCommits(reposito
 
 func checkCommits(t tree) {
 	selected := func(path string) bool {
-		return aboveDomain(path) && filepath.Dir(path) != "core" && path != "core/domain/change.go"
+		commits := filepath.Dir(path) == "core" || path == "core/domain/change.go" || filepath.Dir(path) == "core/precedence"
+		return aboveDomain(path) && !commits
 	}
 	t.selectors(selected, "Propose", func(x string, at token.Position) {
 		if x != "values" { // engine.Values has a Propose too, which commits nothing
