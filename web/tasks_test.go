@@ -113,7 +113,7 @@ func TestEverydayTasks(t *testing.T) {
 	c.Developer.Denied("kv", "get", "secret/"+prod)
 
 	t.Log("15. Log in from CI")
-	b.click("Machine logins").click("prod").click("Add login").fill("Repository", "acme/orders").click("Add login").click("Show snippet").sees("id-token")
+	b.click("Identities").click("prod").click("Add identity").fill("Repository", "acme/orders").click("Add identity").click("Show snippet").sees("id-token")
 	jwt := c.CI.WriteFile("orders-token", c.GitHub.Sign(fields{
 		"aud": "conclave", "sub": "repo:acme/orders:environment:prod", "repository": "acme/orders", "ref": "refs/heads/main", "environment": "prod",
 	}))
@@ -124,5 +124,5 @@ func TestEverydayTasks(t *testing.T) {
 	c.Developer.Denied("kv", "get", "secret/"+dev)
 
 	t.Log("17. See who reads prod") // the removal has collected the latest reads from all nodes
-	b.open(lead + grid).click("Readers").click("prod").sees("Last read").sees("github of web/orders (prod)").sees("Who has access")
+	b.open(lead + grid).click("Readers").click("prod").sees("Last read").sees("app.web.orders.prod.github").sees("team.web.prod.admin")
 }

@@ -141,7 +141,7 @@ func TestLeadAdoptsTwoServers(t *testing.T) {
 	})
 	must(t, os.Rename(web2.at("link"), web2.at("srv/shop/.my.cnf")))
 	if out := web1.adopt(3, "rotate --yes", "adopt replace stripe-key", "adopt replace shop-key"); strings.Count(out, "the old one is rejected") != 2 || strings.Count(out, "is confirmed by") != 2 {
-		t.Fatal("not both passwords were rotated")
+		t.Fatalf("not both passwords were rotated:\n%s", out)
 	}
 	for _, db := range []*dbtest.Server{pg, maria} {
 		if _, err := db.Query("shop", old, "SELECT 1"); err == nil {

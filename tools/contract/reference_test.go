@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -55,6 +56,9 @@ func removedNames(page, released, today string) (changes []change) {
 	known := map[string]bool{}
 	for _, name := range documented(today) {
 		known[name] = true
+		if _, field, isNested := strings.Cut(name, "."); isNested { // a message is described where it first appears, perhaps inside another
+			known[field] = true
+		}
 	}
 	for _, name := range documented(released) {
 		if !known[name] {
