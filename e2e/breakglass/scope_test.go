@@ -103,7 +103,7 @@ func (s *site) revisions() map[string]any {
 }
 
 // bookkeeping are the records of the order itself, and those that any call or a new node changes.
-var bookkeeping = regexp.MustCompile(`^core/(audit-keys/|breakglass/|answers/|mounts-cutoffs$|rights-fence$|leases-fence$)`)
+var bookkeeping = regexp.MustCompile(`^core/(audit-keys/|breakglass/|evidence/journal/|answers/|mounts-cutoffs$|rights-fence$|leases-fence$)`)
 
 func (c *crowd) owns(record string) bool {
 	return slices.ContainsFunc(strings.FieldsFunc(record, func(r rune) bool { return r == '/' || r == 0 }), func(part string) bool {
