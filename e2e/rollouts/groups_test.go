@@ -79,6 +79,7 @@ func TestAWrongKeyReachesNoConsumerOrJob(t *testing.T) {
 	s.expect(0, "10\n", s.job("printenv", "POOL")...)
 	s.expect(2, "did not pass its check within .*, and runs with its previous values again(?s:.*)The rollout stopped", envArgs("rollout", "--wait")...)
 
+	awaitText(t, consumers[0].log, "has failed in a program") // until it knows, a crash makes it try the new value
 	redis.kill()
 	for range 3 {
 		for _, p := range consumers {
