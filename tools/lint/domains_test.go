@@ -36,7 +36,7 @@ func TestDomainsCommitThroughPackageDomain(t *testing.T) { checkCommits(reposito
 
 func checkCommits(t tree) {
 	selected := func(path string) bool {
-		commits := filepath.Dir(path) == "core" || path == "core/domain/change.go" || filepath.Dir(path) == "core/precedence"
+		commits := filepath.Dir(path) == "core" || path == "core/domain/change.go" || path == "core/precedence/precedence.go"
 		return aboveDomain(path) && !commits
 	}
 	t.selectors(selected, "Propose", func(x string, at token.Position) {
