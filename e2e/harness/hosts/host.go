@@ -123,12 +123,18 @@ func (h *Host) stop(signal syscall.Signal) {
 		t.Fatalf("%s is already off", h.Name)
 	}
 	must(t, syscall.Kill(h.pid, signal))
-	select {
-	case <-h.off:
-		h.pid = 0
-	case <-time.After(patience):
-		t.Fatalf("%s did not stop", h.Name)
-	}
+	testwait.Within(t, patience, func() error {
+		select {
+		case <-h.off:
+			return nil
+		default:
+		}
+		// At its end, systemd pauses all processes. An nsenter pauses with its child, and the kernel
+		// keeps the host until that nsenter has continued and reaped it.
+		_ = exec.Command("pkill", "-CONT", "--parent", strconv.Itoa(os.Getpid()), "--exact", "nsenter").Run()
+		return fmt.Errorf("%s did not stop", h.Name)
+	})
+	h.pid = 0
 }
 
 // Command returns the process that runs a Bash script as root, for a caller that needs its streams.
