@@ -31,6 +31,7 @@ func newOffice(t *testing.T) *office {
 		h.Upload(harness.Package(t), "/run/conclave.deb")
 		h.Run(`dpkg --install /run/conclave.deb
 			for user in ada sam; do useradd -m -s /bin/bash $user; su - $user -c "mkdir shop"; done
+			useradd -m -s /bin/bash kim
 			echo 'ada ALL=NOPASSWD: ALL' >/etc/sudoers.d/ada`)
 	})
 	o.laptop = o.add("laptop")
