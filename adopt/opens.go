@@ -20,7 +20,7 @@ import (
 )
 
 // Whether a program gets a file is observed, and never derived from names. See
-// docs/internals/design/scanning.md#observation.
+// docs/internals/design/adoption.md#observation.
 
 const (
 	// The restart before linking has firstOpenTime to open a file, or longestStart while it is

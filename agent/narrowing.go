@@ -6,7 +6,7 @@ import (
 )
 
 // execute runs the template. The first values of an adopted file narrow its quotings, which
-// ChangeRecord then keeps. See docs/internals/design/scanning.md#unknown-readers.
+// ChangeRecord then keeps. See docs/internals/design/adoption.md#unknown-readers.
 func (o *output) execute(source render.Source) ([]byte, error) {
 	if o.ChangeRecipient == "" { // "conclave adopt" did not write the template
 		return o.template.Execute(source)

@@ -7,7 +7,7 @@ import (
 
 // An INI or .env file does not name its reader, which can be a shell. A suffix restricts a quoting
 // to the values that a shell reads unchanged, or at least does not execute. The quotings without a
-// suffix stay as they were released. See docs/internals/design/scanning.md#unknown-readers.
+// suffix stay as they were released. See docs/internals/design/adoption.md#unknown-readers.
 const literal, inert = "-literal", "-inert"
 
 // PHP takes an unquoted INI value for an expression. These suffixes allow the values that it reads

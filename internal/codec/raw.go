@@ -7,7 +7,7 @@ import (
 )
 
 // A raw place is text whose meaning is not known. It accepts its original bytes, and words that
-// need no escapes in any format. See docs/internals/design/scanning.md#raw-places.
+// need no escapes in any format. See docs/internals/design/adoption.md#raw-places.
 var rawStyles = map[string]style{
 	"raw":        {holds: matching(`^[\w.-]+$`), whole: all(isNotPHPKeyword, isNotNumber)},
 	"raw-base64": {holds: matching(`^[\w.+/-][\w.+/=-]*$`), whole: all(isNotPHPKeyword, isNotNumber)},

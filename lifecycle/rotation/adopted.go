@@ -11,7 +11,7 @@ import (
 )
 
 // Adopted servers rehearse a rotation before it begins, and check their programs after it. See
-// docs/internals/design/scanning.md#observation.
+// docs/internals/design/adoption.md#observation.
 
 const (
 	// rehearsalLimit allows for many servers, which restart one at a time.
