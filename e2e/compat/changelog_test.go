@@ -21,10 +21,10 @@ func TestExceptionsQuoteTheChangelog(t *testing.T) {
 	if !found {
 		t.Fatalf("no heading of the changelog names the release %s", newest().commit)
 	}
-	announced := sections(unreleased, "Fixed") + sections(unreleased, "Security") + sections(unreleased, "Upgrade steps")
+	announced := sections(unreleased, "Data loss") + sections(unreleased, "Security") + sections(unreleased, "Upgrade steps") + sections(unreleased, "Fixed")
 	for _, c := range readCorrections(t, "testdata/corrected.tsv") {
 		if !strings.Contains(announced, c.reason) {
-			t.Errorf("corrected.tsv: the changelog has no %q under Fixed, Security or Upgrade steps; add it, or restore the result", c.reason)
+			t.Errorf("corrected.tsv: the changelog has no %q under Data loss, Security, Upgrade steps or Fixed; add it, or restore the result", c.reason)
 		}
 	}
 }
@@ -51,10 +51,11 @@ func TestPreCommitExampleNamesARelease(t *testing.T) {
 	}
 }
 
-// sections returns the text below each heading with a title.
+// sections returns the text below each heading with a title, including its subsections.
 func sections(changelog, title string) (text string) {
 	for _, rest := range strings.Split(changelog, "\n### "+title+"\n")[1:] {
-		section, _, _ := strings.Cut(rest, "\n#")
+		section, _, _ := strings.Cut(rest, "\n### ")
+		section, _, _ = strings.Cut(section, "\n## ")
 		text += section
 	}
 	return text

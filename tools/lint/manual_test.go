@@ -101,12 +101,52 @@ func changelog(t *testing.T) testguide.Page {
 	return testguide.Page{Path: "CHANGELOG.md", Text: testguide.Document(t, "../CHANGELOG.md")}
 }
 
-func TestReleasesBeginWithTenHighlightsAtMost(t *testing.T) {
+// releaseProblems checks the changelog's text for one release. A release omits the sections for
+// which it has no entries, except for its highlights.
+func releaseProblems(release string) (problems []string) {
+	var titles []string
+	bodies := map[string]string{}
+	for _, section := range strings.Split(release, "\n### ")[1:] {
+		title, body, _ := strings.Cut(section, "\n")
+		titles, bodies[title] = append(titles, title), body
+	}
+	first := slices.DeleteFunc([]string{"Data loss", "Security", "Upgrade steps"}, func(title string) bool { return !slices.Contains(titles, title) })
+	first = append(first, "Highlights")
+	if len(titles) < len(first) || !slices.Equal(titles[:len(first)], first) {
+		problems = append(problems, "it must begin with the sections "+strings.Join(first, ", "))
+	}
+	if strings.Count(bodies["Highlights"], "\n- ") > 10 {
+		problems = append(problems, "it has more than ten highlights")
+	}
+	if steps, found := bodies["Upgrade steps"]; found && !strings.Contains(steps, "\n- [ ] ") {
+		problems = append(problems, "its upgrade steps must be a checklist")
+	}
+	return problems
+}
+
+func TestReleasesBeginWithWhatOperatorsMustKnow(t *testing.T) {
 	t.Parallel()
 	for _, release := range strings.Split(changelog(t).Text, "\n## ")[1:] {
-		sections := strings.Split(release, "\n### ")
-		if len(sections) < 2 || !strings.HasPrefix(sections[1], "Highlights\n") || strings.Count(sections[1], "\n- ") > 10 {
-			t.Errorf("%s must begin with at most ten highlights", strings.Fields(release)[0])
+		for _, problem := range releaseProblems(release) {
+			t.Errorf("%s: %s", strings.Fields(release)[0], problem)
+		}
+	}
+}
+
+func TestReleaseRules(t *testing.T) {
+	t.Parallel()
+	const security, steps, highlights, fixed = "\n### Security\n", "\n### Upgrade steps\n", "\n### Highlights\n", "\n### Fixed\n"
+	for text, want := range map[string]int{
+		highlights: 0,
+		security + steps + "\n- [ ] a" + highlights + fixed: 0,
+		security:                                 1,
+		highlights + security:                    1,
+		security + fixed + highlights:            1,
+		steps + "\n- a" + highlights:             1,
+		highlights + strings.Repeat("\n- a", 11): 1,
+	} {
+		if got := releaseProblems(text); len(got) != want {
+			t.Errorf("%q: found %q, want %d problems", text, got, want)
 		}
 	}
 }
