@@ -150,7 +150,7 @@ func (h *Host) tryRestart(ctx context.Context, a *applied, t *turn, requests map
 		return a.Trial, nil
 	}
 	if !t.granted {
-		if err := t.take(ctx); errors.Is(err, errHeld) {
+		if err := t.take(ctx); errors.Is(err, errWithheld) {
 			return trial{Failure: err.Error()}, nil
 		} else if err != nil {
 			return trial{}, err

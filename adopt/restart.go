@@ -206,7 +206,7 @@ func (h *Host) applyOnce(ctx context.Context, a *applied, t *turn) error {
 	if j.ReadOnly && !late && !t.granted { // also for rejected files, because the old value can have died
 		if err := t.take(ctx); err == nil {
 			return h.applyOnce(ctx, a, t) // the turn covers the files as they are now
-		} else if !rejected && !(same && errors.Is(err, errHeld)) {
+		} else if !rejected && !(same && errors.Is(err, errWithheld)) {
 			return err
 		}
 	}

@@ -22,8 +22,8 @@ const (
 )
 
 var (
-	errBusy = errors.New("the restart waits for its turn")
-	errHeld = errors.New("the new files are held back")
+	errBusy     = errors.New("the restart waits for its turn")
+	errWithheld = errors.New("the new files are withheld")
 )
 
 // turn is this server's turn to restart its programs.
@@ -70,7 +70,7 @@ func (t *turn) take(ctx context.Context) error {
 		return fmt.Errorf("cannot get the turn to restart: %w", err)
 	case !r.Granted:
 		if all, _ := app.Servers(ctx, ""); slices.ContainsFunc(all.GetServers(), (*conclavev1.AppServer).GetHolding) && !slices.ContainsFunc(all.GetServers(), (*conclavev1.AppServer).GetRestarting) {
-			return fmt.Errorf("%w: %s", errHeld, r.Reason)
+			return fmt.Errorf("%w: %s", errWithheld, r.Reason)
 		}
 		return fmt.Errorf("%w: %s", errBusy, r.Reason)
 	}

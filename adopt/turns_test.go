@@ -43,7 +43,7 @@ func TestFailedValueStaysAwayFromThePrograms(t *testing.T) {
 
 	f := &file{Path: h.Root + "/key", Parts: []part{{}, {Secret: at, Field: passwordField}, {}}}
 	h.journal = journal{Files: []*file{f}, ReadOnly: true}
-	must(nil, h.saveApplied(&applied{Current: fileSet{f.output(): []byte("one")}, Result: errHeld.Error()}))
+	must(nil, h.saveApplied(&applied{Current: fileSet{f.output(): []byte("one")}, Result: errWithheld.Error()}))
 	must(nil, makeDir(h.rendered()+"/..data", 0o700))
 	must(nil, os.WriteFile(h.rendered()+"/..data/"+f.output(), []byte("bad"), 0o600))
 	for _, force := range []bool{false, true} {

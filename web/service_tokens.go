@@ -98,7 +98,7 @@ func newTokenPage(r *request, e environment) (*view.Page, error) {
 	}
 	card := view.NewCard(created.Name,
 		view.Code{Label: "CONCLAVE_SERVICE, shown only once", Text: created.GetService(), Secret: true},
-		view.Paragraph{view.Text("Set this variable on the platform. Start a server or worker with "), view.Mono(advice.Command("run --group web -- COMMAND"))},
+		view.Paragraph{view.Text("Set this variable on the platform. Start a long-running program with "), view.Mono(advice.Command("run --group web -- COMMAND"))},
 		view.Paragraph{view.Text("Start a job with "), view.Mono(advice.Command("run --on-change ignore -- COMMAND"))},
 		view.Facts{}.With("Expires", view.Date(created.Expires)))
 	card.Actions = view.Cell{view.Button("Done", e.link("tokens"))}

@@ -136,7 +136,7 @@ func (r *request) admit(c Cache, listed []*conclavev1.CachedVersion) (*conclavev
 		}
 		granted := slices.ContainsFunc(grants, func(g *peerv1.AppGrant) bool { return g.Path == x.Path })
 		if err != nil || r.tx.View.Index(secret).Gone || !granted && !strings.HasPrefix(x.Path, r.directory()) {
-			out.Excluded, out.Reason = append(out.Excluded, x.Path), "a cache holds only the app's secrets and references that can be read without approval"
+			out.Excluded, out.Reason = append(out.Excluded, x.Path), "a cache contains only the app's secrets and references that can be read without approval"
 			continue
 		}
 		if r.tx.View.Index(secret).Purge {

@@ -113,7 +113,7 @@ func checkPreview(in *conclavev1.ChangePreviewRequest) error {
 	}
 	for _, v := range in.Set {
 		if !proto.Equal(v, &conclavev1.VariableValue{Name: v.Name, Value: v.Value}) {
-			return invalid("a preview holds only literal values; references, roles and files are set in its environment")
+			return invalid("a preview contains only literal values; references, roles and files are set in its environment")
 		}
 	}
 	return check(&conclavev1.ChangeVariablesRequest{Set: in.Set, Unset: in.Unset})

@@ -23,8 +23,8 @@ func serviceTokenCreate() *cobra.Command {
 		Long: `Create a service token, which reads one environment of one service. It includes
 the addresses and CA of the cluster and its follower, and is shown only once.
 
-Store it in the platform's variable CONCLAVE_SERVICE. Start a server or worker
-with "conclave run --group NAME -- COMMAND", and a job with
+Store it in the platform's variable CONCLAVE_SERVICE. Start a long-running
+program with "conclave run --group NAME -- COMMAND", and a job with
 "conclave run --on-change ignore -- COMMAND". If the platform issues OIDC
 tokens, you can do without a stored secret; see
 "conclave app identity add --help".`,

@@ -26,7 +26,7 @@ FILE, they go to standard output. References are resolved, and overrides apply
 only with --local. If standard output is a file, other users lose their access
 to it, and its group keeps its own.
 
-An export cannot hold files and variables that come from roles. If there are
+An export cannot contain files and variables that come from roles. If there are
 any, the command writes nothing and exits with code 2, unless you pass
 --allow-incomplete.
 

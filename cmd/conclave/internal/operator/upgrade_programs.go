@@ -107,7 +107,7 @@ func findProgramsToCheck(ctx context.Context, s *stepSearch) {
 		}
 		s.add(fmt.Sprintf("conclave run with %s, on %s", secret.path, placesOf(processes)),
 			"without --group, --check, --signal or --on-change restart, the new client will not restart its command; "+
-				"add --group NAME for a server or worker, and --on-change ignore for a job. "+
+				"add --group NAME for a long-running program, and --on-change ignore for a job. "+
 				"Release 0.7.0 does not show these flags, so this step is listed even if they are set", "conclave read "+advice.Quote(secret.readersRoute))
 	}
 }

@@ -45,7 +45,7 @@ is also exported as written. The command inherits the rest of the environment,
 except CONCLAVE_* and VAULT_*.
 
 Only a command with a group is restarted when a value changes, so give each
-server and worker a --group. --check, --signal and --on-change restart select
+long-running program a --group. --check, --signal and --on-change restart select
 the group "default". The instances of an app take a change in turns. Each must
 listen on its ports again and pass --check for 10 seconds, or it gets its
 previous values back. See "conclave env rollout".

@@ -143,7 +143,7 @@ func deliveryAdvice(c *cobra.Command, path, field string) cli.Line {
 	}
 	return cli.Linef(`The file is unchanged. Deliver the secret from Conclave instead:
   %s -- COMMAND
-For a server or worker, add --group NAME, so that a change restarts it.
+For a long-running program, add --group NAME, so that a change restarts it.
 The value stays exposed until you replace it at its issuer. Then store the new
 value, and close the leak with "conclave findings close".
 To convert whole files and rotate database passwords, use "conclave adopt".`, cli.CommandLine(c, deliver))

@@ -99,14 +99,14 @@ your context.`,
 				text = append(text, cli.Line("The key was exportable or came from outside, so other copies can exist."))
 			}
 			for _, follower := range s.Followers {
-				text = append(text, cli.Linef("The follower cluster %s held the key until it replicated the destruction.", cli.Printable(follower)))
+				text = append(text, cli.Linef("The follower cluster %s had the key until it replicated the destruction.", cli.Printable(follower)))
 			}
 			archives := []snapshot.View{}
 			for _, a := range s.Archives {
 				archives = append(archives, snapshot.ViewOf(a))
 			}
 			if len(archives) > 0 {
-				text = append(text, cli.Line("These snapshots can still hold the key:"), snapshot.Table(archives))
+				text = append(text, cli.Line("These snapshots can still contain the key:"), snapshot.Table(archives))
 			}
 			return cli.Show(c, map[string]any{
 				"namespace_id": k.NamespaceId, "mount": k.Mount, "name": k.Name, "id": k.Id, "through_version": k.ThroughVersion, "whole": k.Whole,
