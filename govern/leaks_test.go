@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/coretest/scenario"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/order"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testmatch"
 )
 
 const (
@@ -45,11 +46,7 @@ func (s leakStage) put(path, value string) {
 
 func (s leakStage) says(got any, parts ...string) {
 	s.Helper()
-	for _, part := range parts {
-		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(fmt.Sprint(got), text) == absent {
-			s.Errorf("want %q in %v", part, got)
-		}
-	}
+	testmatch.Expect(s, got, parts...)
 }
 
 func (s leakStage) marks() any { return s.Op(engine.Read, "sys/inventory", `{"compromised": true}`) }
@@ -101,7 +98,7 @@ func TestOrderFollowsWhatAServiceReceives(t *testing.T) {
 		s.set("prod", "DB_HOST", "db2")
 		s.says(s.resumed(said), sharedKey+":done", shopConfig+":manual")
 		s.set("prod", "URL", fmt.Sprintf("postgres://shop:%s@${DB_HOST}/shop", fresh))
-		s.says(s.resumed(said), "!manual")
+		s.says(s.resumed(said), "="+sharedKey+":done "+shopConfig+":done")
 	})
 }
 
@@ -128,16 +125,16 @@ func TestLeakMarksOnlyItsValuesAndCanBeUndone(t *testing.T) {
 		s.set("prod", "PORT", "1")
 		s.Rejects(engine.Write, shop+"prod/leaked", `{"names": ["KEY"], "basis": "`+basis+`"}`, "meanwhile")
 		s.Rejects(engine.Write, shop+"prod/leaked", `{"names": ["KEY", "NONE"]}`, "name 2 is not")
-		s.says(s.marks(), "!path:")
+		s.says(s.marks(), "credentials:[]")
 		s.says(s.Write(shop+"prod/leaked", `{"names": ["KEY"]}`), "env set KEY --service web/shop --env prod", "kv patch secret/ci/header value", "!"+exposed)
 		s.says(s.AuditText(), "sys/secret/compromised", "variables_leaked") // a replay of lost writes names this event
-		s.says(s.Write(shop+"dev", `{"from": "prod", "promote": ["KEY", "OTHER_KEY"]}`), "[KEY has a leaked", "!OTHER_KEY has")
+		s.says(s.Write(shop+"dev", `{"from": "prod", "promote": ["KEY", "OTHER_KEY"]}`), "notes:[KEY has a leaked value after this change; revoke it at its issuer, and store a new one]")
 		s.says(s.marks(), shopConfig, "dev/config", "ci/header", "old/key")
 		s.set("prod", "KEY", fresh)
-		s.says(s.marks(), "!"+shopConfig)
+		s.says(s.marks(), "path:secret/web/shop/dev/config", "!"+shopConfig)
 		s.says(s.Write(shop+"prod", `{"rollback": 2}`), "KEY has a leaked")
 		s.Write(shop+"prod/leaked", undo)
-		s.says(s.marks(), "!path:")
+		s.says(s.marks(), "credentials:[]")
 
 		s.Write(shop+"prod/leaked", `{"names": ["KEY"]}`)
 		s.order(shopConfig)
@@ -203,7 +200,7 @@ func TestDismissedVariablesSettleAnOrder(t *testing.T) {
 		s.set("prod", "API_KEY", fresh)
 		s.says(s.resumed(said), shopConfig+":manual")
 		s.Write("sys/inventory/dismiss/"+shopConfig, `{"reason": "r", "field": "TIER"}`)
-		s.says(s.resumed(said), "!manual")
+		s.says(s.resumed(said), "="+sharedKey+":skipped "+shopConfig+":done")
 	})
 }
 
@@ -215,7 +212,7 @@ func TestMarkCoversEarlierVariablesButNoLaterOnes(t *testing.T) {
 		s.Advance(time.Minute)
 		s.order(shopConfig)
 		s.set("prod", "DB_HOST", "db1")
-		s.says(s.set("prod", "URL", fmt.Sprintf("postgres://shop:%s@${DB_HOST}/shop", fresh)), "!leaked")
+		s.says(s.set("prod", "URL", fmt.Sprintf("postgres://shop:%s@${DB_HOST}/shop", fresh)), "notes:[]")
 		s.says(s.Write(shop+"prod", `{"rollback": 1}`), "KEY has a leaked")
 	})
 }
@@ -227,12 +224,12 @@ func TestEditingAroundALeakedTokenKeepsItsMark(t *testing.T) {
 			s.set("prod", "WEBHOOK", leaked)
 			s.Write(shop+"prod/leaked", `{"names": ["WEBHOOK"]}`)
 			s.Write(shop+"prod/leaked", `{"names": ["WEBHOOK"], "undo": true, "reason": "a mistake"}`)
-			s.says(s.marks(), "!"+shopConfig)
+			s.says(s.marks(), "credentials:[]")
 			s.Write(shop+"prod/leaked", `{"names": ["WEBHOOK"]}`)
 			s.set("prod", "WEBHOOK", leaked+"&wait=true")
 			s.says(s.marks(), shopConfig)
 			s.set("prod", "WEBHOOK", fmt.Sprintf(text, strings.Repeat("b7", 10)))
-			s.says(s.marks(), "!"+shopConfig)
+			s.says(s.marks(), "credentials:[]")
 		}
 	})
 }
@@ -243,7 +240,7 @@ func TestRestoredCopiesAreLeaked(t *testing.T) {
 		"team": func(s leakStage) {
 			s.says(s.Write(shop+"prod/leaked", `{"names": "KEY"}`), "dev/config has the value, and gets no mark")
 		},
-		"order": func(s leakStage) { s.says(s.resumed(s.order(shopConfig)), "!web/shared") },
+		"order": func(s leakStage) { s.says(s.resumed(s.order(shopConfig)), "="+shopConfig+":manual") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withShop(t, func(s leakStage) {
@@ -255,9 +252,9 @@ func TestRestoredCopiesAreLeaked(t *testing.T) {
 				s.Op(engine.Delete, "secret/data/web/shared/prod/deleted", "")
 				s.set("prod", "KEY", exposed)
 				mark(s)
-				s.says(s.marks(), "!"+sharedKey, "!dev/config")
+				s.says(s.marks(), "path:"+shopConfig, "!"+sharedKey, "!dev/config")
 				s.Policy("developer", `path "secret/+/web/+/dev/*" { capabilities = ["read", "update"] }`)
-				s.says(s.By(s.NamedToken("developer", "developer").Token).Write(shop+"dev", `{"rollback": 1, "dry_run": true}`), "!leaked")
+				s.says(s.By(s.NamedToken("developer", "developer").Token).Write(shop+"dev", `{"rollback": 1, "dry_run": true}`), "notes:[]")
 				s.says(s.Write(shop+"dev", `{"restore": "KEY"}`), "KEY has a leaked")
 				s.put(sharedKey, "Bearer "+exposed)
 				s.Write("secret/undelete/web/shared/prod/deleted", `{"versions": [1]}`)
@@ -265,7 +262,7 @@ func TestRestoredCopiesAreLeaked(t *testing.T) {
 					s.put(sharedKey, fresh)
 					s.Write(shop+"prod/leaked", `{"names": "KEY", "undo": true, "reason": "a mistake"}`)
 					s.put(sharedKey, "Bearer "+exposed)
-					s.says(s.marks(), "!path:")
+					s.says(s.marks(), "credentials:[]")
 				}
 			})
 		})

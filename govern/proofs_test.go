@@ -88,8 +88,8 @@ func TestReplacementIsNoProof(t *testing.T) {
 		s.Write(shopSchedule, `{}`)
 		s.work(s.worker(), true)
 		s.leaks("key:closed")
-		s.says(s.Op(engine.Read, shop+"prod", ""), "!leaked")
-		s.says(s.Op(engine.Read, "sys/checklist", ""), "!API_KEY has no proof", "!compromised")
+		s.says(s.Op(engine.Read, shop+"prod", ""), "name:API_KEY", "!leaked")
+		s.says(s.Op(engine.Read, "sys/checklist", ""), "name:rotation", "!API_KEY has no proof", "!compromised")
 	})
 }
 
@@ -126,11 +126,11 @@ func TestOrderDistrustsSelectedWorkers(t *testing.T) {
 	withSchedule(t, func(s proofStage) {
 		token := s.worker()
 		s.says(s.PlanOf("token="+accessorOf(s.Incident, token), order.Rotate), "rotation-schedule", "!rotation-proof")
-		s.says(s.PlanOf("token="+s.NamedToken("other", "web").Accessor, order.Rotate), "!rotation-schedule")
+		s.says(s.PlanOf("token="+s.NamedToken("other", "web").Accessor, order.Rotate), "kind:secret", "!rotation-schedule")
 		s.work(token, true)
 		s.leaks("key:closed")
 		said := s.Activate(scenario.Statement("token="+accessorOf(s.Incident, token), order.Revoke, order.Rotate))
-		s.says(s.statuses(said), scheduledKey+":manual")
+		s.says(s.statuses(said), scheduledKey+":manual", "rotation-proof:done")
 		s.says(s.TargetsOf(said), "API_KEY --service web/shop --env prod --compromised --here")
 		s.says(s.Op(engine.Read, shop+"prod", ""), "is not replaced yet", "API_KEY --service web/shop --env prod --compromised --here", "!was replaced")
 		if s.leaks("key:open"); s.work(s.worker(), true) > 0 {
@@ -183,7 +183,7 @@ func TestAStopProvesNothing(t *testing.T) {
 		s.says(s.Op(engine.Read, shop+"prod", ""), "status:unproven", "--revoked")
 		s.leaks("key:open")
 		s.Write(shopSchedule+"/control", `{"action": "revoked"}`)
-		s.says(s.Op(engine.Read, shop+"prod", ""), "!unproven")
+		s.says(s.Op(engine.Read, shop+"prod", ""), "name:API_KEY", "!unproven")
 		s.leaks("key:closed")
 	})
 }

@@ -81,10 +81,10 @@ func TestScheduleKeepsTheMaximumAgeOfTheConfig(t *testing.T) {
 				s.Op(engine.Delete, shopSchedule, "")
 			}
 			for _, selector := range []string{`"class": "variables"`, `"path": "` + shopConfig + `"`} {
-				s.says(overdue(), "!"+scheduledKey)
+				s.says(overdue(), "credentials:[]")
 				s.Write("sys/rotation/policies/limit", `{%s, "max_age": "9d"}`, selector)
 				s.says(overdue(), scheduledKey)
-				s.says(s.Op(engine.Read, "sys/rotation/why/"+scheduledKey, ""), "covers the variables", "notes:[overdue")
+				s.says(s.Op(engine.Read, "sys/rotation/why/"+scheduledKey, ""), "covers the variables", "overdue")
 				s.Op(engine.Delete, "sys/rotation/policies/limit", "")
 			}
 		}
@@ -98,7 +98,7 @@ func TestWhoListsWorkers(t *testing.T) {
 		s.put("secret/web/rotator/prod.scripts", fresh)
 		s.says(who(scheduledKey), worker)
 		s.says(who("secret/web/rotator/prod.scripts"), worker)
-		s.says(who(shopConfig), "!"+worker)
+		s.says(who(shopConfig), "identity:auth/approle/role/app.web.shop.prod", "!"+worker)
 	})
 }
 
@@ -111,7 +111,7 @@ func TestCarriedMarkCanBeUndone(t *testing.T) {
 		s.Write(sessionSchedule, `{"here": true}`)
 		s.Write(sessionSchedule+"/control", `{"action": "cancel"}`)
 		s.Write(shop+"prod/leaked", undo)
-		s.says(s.Op(engine.Read, shop+"prod", ""), "!leaked")
+		s.says(s.Op(engine.Read, shop+"prod", ""), "name:API_KEY", "!leaked")
 		s.Write(sessionSchedule, `{"here": true, "compromised": true}`)
 		s.Write(sessionSchedule, `{"here": true}`)
 		s.Rejects(engine.Write, shop+"prod/leaked", undo, "only an operator")

@@ -15,7 +15,7 @@ import (
 func TestCheckMeasuresAllVariables(t *testing.T) {
 	s := newOverlap(t, "PORT=1")
 	for set := range 3 {
-		s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "!in total")
+		s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "the service can read all", "!in total")
 		s.Write(fmt.Sprint("sys/services/web/set", set), `{"shared": true}`)
 		for i := range 7 {
 			s.Write(fmt.Sprintf("sys/variables/web/set%d/dev", set), `{"set": [{"name": "V%d_%d", "value": %q}]}`, set, i, strings.Repeat("x", 110<<10))

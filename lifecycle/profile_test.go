@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testmatch"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
@@ -66,9 +67,7 @@ func TestOnlyTheirOwnSettingMakesMountsRequireLabels(t *testing.T) {
 	const value = `{"data": {"user": "app"}}`
 	s := setUpProfile(t)
 	s.JSON(engine.Write, "sys/mounts/strict", `{"type": "kv-v2", "required_metadata": ["class", "owner", "environment"]}`)
-	if status := s.JSON(engine.Write, "sys/profile", adopt); strings.Contains(fmt.Sprint(status), "require") {
-		t.Errorf("the adoption reports %v", status)
-	}
+	testmatch.Expect(t, s.JSON(engine.Write, "sys/profile", adopt), "name:production", "!require")
 	s.JSON(engine.Write, "sys/mounts/new", `{"type": "kv-v2"}`)
 	s.JSON(engine.Write, "new/data/a", value)
 	if _, err := s.Do(s.Request(engine.Write, "strict/data/a", &conclavev1.CallRequest{Input: []byte(value)})); len(fault.MissingLabels(err)) != 3 {

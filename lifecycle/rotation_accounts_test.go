@@ -80,9 +80,9 @@ func TestALeakDoesNotWaitForTheSetup(t *testing.T) {
 		take("set", "database", new(stepReport))
 		take("test", "database", &stepReport{OldRejected: true})
 		take("finish", "database", &stepReport{OldRejected: true, AllHosts: true})
-		m.expect(m.stored("current").Value, "!first-password")
+		m.expect(map[string]any{"value": m.stored("current").Value}, "value:*", "!first-password")
 		m.expect(s.Op(engine.Read, modelSchedule, ""), "rotator:database/overlap", "problem:no procedure", "outcome:done")
-		m.expect(m.listed(), "!leaked")
+		m.expect(m.listed(), "status:rotation-failed", "!leaked")
 	})
 }
 

@@ -34,12 +34,12 @@ func TestAnIdlePasswordOutlastsOverlap(t *testing.T) {
 	} {
 		withSchedule(t, name, func(s *scheduled) {
 			m := newModel(s, "database/overlap", "first-password")
-			m.expect(m.listed(), "!unproven")
+			m.expect(m.listed(), "name:URL", "!unproven")
 			end(m)
 			m.expect(m.listed(), "status:unproven", "idle account shop_b", "--revoked")
 			m.expect(m.RotationState(modelSecret), "unproven")
 			m.Write(modelSchedule+"/control", `{"action": "revoked"}`)
-			m.expect(m.listed(), "!unproven")
+			m.expect(m.listed(), "name:URL", "!unproven")
 		})
 	}
 	withSchedule(t, "after a leak", func(s *scheduled) {
@@ -57,7 +57,7 @@ func TestAnIdlePasswordOutlastsOverlap(t *testing.T) {
 		s.Write("sys/variables/web/shop/prod", `{"set": [{"name": "URL", "value": %q}]}`, "postgres://shop:"+"first-password@db.example/shop")
 		s.Write(modelSchedule+"/schedule", `{"rotator": "database/overlap", "worker": "web/rotator"}`)
 		s.Op(engine.Delete, modelSchedule, "")
-		m.expect(m.listed(), "!unproven")
+		m.expect(m.listed(), "name:URL", "!unproven")
 	})
 }
 
@@ -81,7 +81,7 @@ func TestAWrittenBackPasswordKeepsItsProofUntilACheck(t *testing.T) {
 		m.issuer.accepted[""] = "first-password" // an administrator resets it
 		for m.work(true, true) {
 		}
-		m.expect(m.listed(), "!has rejected")
+		m.expect(m.listed(), "status:unproven", "!has rejected")
 	})
 }
 
@@ -116,13 +116,13 @@ func TestRotationsSurviveMetadataWrites(t *testing.T) {
 		m.settle()
 		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"rotation_period": "mine", "account": "mine"}}`)
 		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"ticket": "OPS-1"}}`)
-		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified", "retired_version:1", "rejected_by", "OPS-1", "!mine")
+		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified:*", "retired_version:1", "rejected_by:*", "OPS-1", "!mine")
 		m.Write("secret/metadata/"+modelSecret, `{"custom_metadata": {"rotation_worker": "", "rotation_verified": ""}}`)
-		m.expect(m.custom(), "!rotation_worker")
+		m.expect(m.custom(), "retired_version:1", "!rotation_worker")
 		m.pass(time.Minute)
 		for m.work(true, true) {
 		}
-		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified")
+		m.expect(m.custom(), "rotation_worker:web/rotator/prod", "rotation_verified:*")
 	})
 }
 

@@ -99,7 +99,7 @@ func TestTheWayBackIsAnOrdinaryRotation(t *testing.T) {
 			m.workFor(20)
 			status := m.check()
 			m.expect(status.State.WaitingFor, "instance program")
-			m.expect(m.listed(), "!leaked", "!unproven", "!rotation-")
+			m.expect(m.listed(), "name:URL", "!leaked", "!unproven", "!rotation-")
 			isRevokedEarly := status.State.Proof.GetVersion() == 1 && !slices.Contains(status.State.Notes, "compromised")
 			if !isRevokedEarly || status.State.GetOutcome() != "waiting" || !m.issuer.accepts(m.versions[2]) {
 				m.Fatalf("want a proof for version 1, while version 2 works: %v", status.State)

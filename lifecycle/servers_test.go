@@ -187,11 +187,11 @@ func TestAReportReplacesTheServersEntry(t *testing.T) {
 			s.Op(engine.Patch, "secret/metadata/"+path, fmt.Sprintf(`{"custom_metadata": {"adopted_field": "password", %q: "{}", "server_1": "{}"}}`, entry))
 		}
 		report(shopKey, shared)
-		expect(metadata(shopKey), "!"+entry, "server_1:", "ini-word")
-		expect(metadata(shared), entry)
+		expect(metadata(shopKey), "!"+entry, "server_1:{}", "ini-word")
+		expect(metadata(shared), entry+":{}", "server_recorded:*")
 	}
 	report(shopKey)
-	expect(metadata(shared), "!"+entry, "!server_recorded")
+	expect(metadata(shared), "fields:map[adopted_field:password server_1:{}]")
 }
 
 func TestRemovalRevokesOnlyTheAppsOwnCertificate(t *testing.T) {

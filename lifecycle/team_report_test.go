@@ -12,6 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/api/conclave/v1"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/fault"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testmatch"
 )
 
 func (c teamCaller) reports(at, input string, parts ...string) {
@@ -25,12 +26,11 @@ func (c teamCaller) reports(at, input string, parts ...string) {
 		}
 		got += strings.Join(s.UsedBy, ",") + fmt.Sprint(" settings", s.Settings, s.Commands)
 	}
-	for _, part := range parts {
-		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(got, text) == absent {
-			c.Errorf("want %q in %s", part, got)
-		}
-	}
+	testmatch.Expect(c, got, parts...)
 }
+
+// nothingToReport expects a report with only the note that every report has.
+const nothingToReport = "=revoked 0 [] [Roles that the person gets through a group at a later login.]"
 
 const shopPath, annDryRun = "sys/apps/web/shop/prod", `{"member": "ann", "dry_run": true}`
 
@@ -52,7 +52,7 @@ func TestAdminThroughAGroupLeaves(t *testing.T) {
 	lead.Must(engine.Delete, shopPath+"/identities/job", new(conclavev1.RemoveAppRequest))
 	lead.write(shopPath+"/identities/job", `{"identity": "approle"}`)
 	lead.write(shopPath+"/identities/job/credential", `{}`)
-	lead.reports(remove, annDryRun, "!--id job")
+	lead.reports(remove, annDryRun, nothingToReport)
 }
 
 func TestMembersCannotPassARoleOn(t *testing.T) {
@@ -130,7 +130,7 @@ func TestReportKeepsPromotionsOfPrunedVersions(t *testing.T) {
 	ann.reads("dev")
 	lead.reports(remove, annDryRun, gap)
 	set("prod", "other")
-	lead.reports(remove, annDryRun, "!prod[")
+	lead.reports(remove, annDryRun, "dev[A B KEY]", "!prod[")
 }
 
 // The report used to consider only reads, and only copies within a service.
@@ -142,7 +142,7 @@ func TestReportCoversWritesAndCopies(t *testing.T) {
 	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	lead.write(prod, `{"set": [{"name": "OTHER_KEY", "value": "`+rand.Text()+`"}]}`)
 	ann := operator.login(`{"name": "ann"}`)
-	lead.reports(remove, annDryRun, "!prod[") // a node's first report recalls its audit log, where an edit is also a read
+	lead.reports(remove, annDryRun, nothingToReport) // a node's first report recalls its audit log, where an edit is also a read
 	ann.write(prod, `{"set": [{"name": "MAIL_KEY", "value": "`+key+`"}]}`)
 	lead.reports(remove, annDryRun, "prod[MAIL_KEY]", "!?")
 	lead.write("secret/data/web/shared/prod/mail", `{"data": {"url": "smtp://u:`+key+`@mail"}}`)
@@ -157,7 +157,7 @@ func TestReportNamesSettings(t *testing.T) {
 	lead.write("sys/services/web/mail", `{}`)
 	lead.write(add, `{"member": "ann", "role": "developer", "environments": "dev,staging,prod"}`)
 	operator.login(`{"name": "ann"}`).write("sys/variables/web/mail/prod", `{"set": [{"name": "PORT", "value": "80"}, {"name": "KEY", "value": "`+rand.Text()+`"}]}`)
-	lead.reports(remove, annDryRun, "prod[KEY PORT]", "settings[PORT]", "[conclave env set KEY --service web/mail --env prod]", "!PORT.")
+	lead.reports(remove, annDryRun, "prod[KEY PORT]", "settings[PORT]", "[conclave env set KEY --service web/mail --env prod]")
 	lead.reports(remove, `{"member": "ann", "dry_run": true, "keep_roles": true}`, "prod[KEY PORT]", "developer in prod", "!env set")
 	lead.rejects(remove, `{"member": "ann", "keep_roles": true}`, "requires dry_run")
 }
@@ -167,7 +167,7 @@ func TestUnopenedSecretIsChangedOnlyIfWrittenLater(t *testing.T) {
 	const config = "secret/data/web/shop/dev/config"
 	lead.write(add, `{"member": "ann", "role": "admin", "environments": "dev,staging,prod"}`)
 	ann := operator.login(`{"name": "ann"}`)
-	lead.reports(remove, annDryRun, "!dev[")
+	lead.reports(remove, annDryRun, nothingToReport)
 	ann.write(config, `{"data": {"A": "3"}}`)
 	if _, err := operator.try(engine.Delete, config, ""); err != nil {
 		t.Fatal(err)

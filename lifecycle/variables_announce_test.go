@@ -33,7 +33,7 @@ func TestChangesAreAnnounced(t *testing.T) {
 		for _, e := range s.PendingEvents()[seen:] {
 			seen++
 			got += fmt.Sprintf("+%s ~%s -%s", e.Data["added"], e.Data["changed"], e.Data["removed"])
-			s.expect(e, "variables.changed", "service:web/orders", "!author: ", "!canary")
+			s.expect(e, "variables.changed", "service:web/orders", "author:first-operator", "!canary")
 		}
 		if got != step.want {
 			t.Errorf("%s %s: got %q, want %q", step.path, step.input, got, step.want)

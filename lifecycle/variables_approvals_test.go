@@ -99,14 +99,14 @@ func TestTargetsWithWeakerGuardsAreNamed(t *testing.T) {
 	const refer = `{"set": [{"name": %q, "value": "${%s#password}", "reference": true}], "grant": true}`
 	const weaker = " refers to secret/web/shared/dev/"
 	at := strings.Replace(target, "/data/", "/", 1)
-	s.expect(s.Write(dev, refer, "A", at), "!"+weaker)
+	s.expect(s.Write(dev, refer, "A", at), "notes:[]")
 	s.Policy("review", ordersReview)
 	s.expect(s.Write(dev, refer, "B", at), "B"+weaker)
 	s.Write(dev, `{"include": "web/common", "grant": true}`)
 	s.expect(s.Write(commonSet, refer, "C", at), "in web/orders (dev), C"+weaker)
 	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "A"+weaker)
 	s.Policy("review", strings.Replace(ordersReview, "web/orders/", "web/+/", 1))
-	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "!"+weaker)
+	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "the service can read all", "!"+weaker)
 }
 
 func TestAChangeOfASetNamesTheServicesThatItDoesNotReach(t *testing.T) {

@@ -24,7 +24,7 @@ func TestRollbackOfOneVariable(t *testing.T) {
 	s.expect(s.Write(dev, `{"restore": "PORT"}`), "changed:[PORT]", "value_version:1")
 	s.expect(s.literals(0), `"PORT":"1","RELEASE":"14"`)
 	s.Rejects(engine.Write, dev, `{"restore": "URL"}`, "confirm that")
-	s.expect(s.Write(dev, `{"restore": "URL", "grant": true}`), "added:[URL]", "granted:[secret")
+	s.expect(s.Write(dev, `{"restore": "URL", "grant": true}`), "added:[URL]", "granted:["+target+"]")
 	s.Rejects(engine.Write, dev, `{"restore": "KEY"}`, "no earlier value")
 	s.Rejects(engine.Write, dev, `{"restore": "URL", "restore_version": 1}`, "has no variable")
 	s.Rejects(engine.Write, dev, `{"restore": "PORT", "restore_version": 5}`, "no longer kept")

@@ -46,7 +46,7 @@ func TestEachReceivedVersionIsRecorded(t *testing.T) {
 	s.readVersions(map[string][]uint32{"backward": {3, 2}, "skipping": {3, 5}})
 	s.expect(s.holdersOf(prod, "KEY_2"), "<backward>", "!skipping")
 	s.expect(s.holdersOf(prod, "KEY_3"), "<backward>", "<skipping>")
-	s.expect(s.holdersOf(prod, "KEY_4"), "!backward", "!skipping")
+	s.expect(s.holdersOf(prod, "KEY_4"), "=[<first-operator>]")
 }
 
 func TestRecordsOfFormat6GiveNoFalseCertainty(t *testing.T) {
@@ -93,8 +93,8 @@ func TestHoldersConfirmNoGuess(t *testing.T) {
 		guesser := s.By(s.with(name, own+c.rules))
 		for i, want := range c.want {
 			variable := fmt.Sprint("KEY_", i+2)
-			s.expect([]any{name, variable, guesser.Op(engine.Read, prod+"/variables/"+variable, "")}, want, "!example")
-			s.expect([]any{name, variable, guesser.Write(prod+"/leaked", `{"names": %q, "dry_run": true}`, variable)}, want, "!example")
+			s.expect([]any{name, variable, guesser.Op(engine.Read, prod+"/variables/"+variable, "")}, "field:"+variable, want, "!example")
+			s.expect([]any{name, variable, guesser.Write(prod+"/leaked", `{"names": %q, "dry_run": true}`, variable)}, "field:"+variable, want, "!example")
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestAValueThatWasASettingHasAGapForViewers(t *testing.T) {
 	s.Write(dev+"/annotate", `{"variable": "LOG_PATH", "declared": "credential"}`)
 	s.expect(s.Op(engine.Read, dev+"/variables/LOG_PATH", ""), gap)
 	s.expect(s.Write(dev+"/leaked", `{"names": "LOG_PATH"}`), gap)
-	s.expect(s.Write(dev+"/leaked", `{"names": "API_KEY"}`), "!"+gap)
+	s.expect(s.Write(dev+"/leaked", `{"names": "API_KEY"}`), "field:API_KEY", "!"+gap)
 }
 
 func TestActivityShowsLeaksAndTheEndOfAToken(t *testing.T) {

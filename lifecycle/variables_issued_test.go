@@ -63,9 +63,9 @@ func TestRolesAreCheckedAndGrantedWithoutIssuing(t *testing.T) {
 	s.expect(developer.Op(engine.Write, dev, fromRole("TLS_KEY_FILE", tlsRole+"?common_name=a.example.com&alt_names=b.example.com,c.example.com&ttl=90m", "")),
 		"added:[TLS_CA_FILE TLS_CERT_FILE TLS_KEY_FILE]", "within 1h30m")
 	s.expect(developer.Op(engine.Write, dev, fromRole("AWS_WEB_IDENTITY_TOKEN_FILE", tokenRole, "")), "subject:role:web.dev.cloud", "audience:cloud", "SDKs prefer")
-	s.expect(policy(), `"`+shopRole, "revoke/"+shopRole+"/*", "revoke/"+awsRole+"/*", tlsRole, tokenRole, "!revoke/pki")
+	s.expect(policy(), `"`+shopRole, "revoke/"+shopRole+"/*", "revoke/"+awsRole+"/*", tlsRole, tokenRole, "!revoke/"+tlsRole)
 
-	s.expect(developer.Op(engine.Read, dev, ""), "from:"+shopRole, "file:true", "!status", "!setting", "!oldest:2", fmt.Sprint([]string{awsRole, shopRole, tokenRole, tlsRole}))
+	s.expect(developer.Op(engine.Read, dev, ""), "from:"+shopRole, "file:true", "!status", "!setting", "!oldest", fmt.Sprint([]string{awsRole, shopRole, tokenRole, tlsRole}))
 	s.expect(developer.Op(engine.Read, dev+"/variables/TLS_KEY_FILE", ""), tlsRole)
 	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "URL comes from the role", "!would not start")
 	s.expect(s.holding("viewer").Op(engine.Read, dev, ""), "not-checked", "developers and admins", "roles:[]")
@@ -150,7 +150,7 @@ func TestAFileKeepsItsMarkAndItsAge(t *testing.T) {
 	}
 	s.Rejects(engine.Write, dev, unmark, "has no variable")
 	s.Write(dev, `{"set": [{"name": "KEY_FILE", "value": "one", "file": true}]}`)
-	s.expect(s.Write(dev, `{"set": [{"name": "KEY_FILE", "value": "two"}]}`), "stays a file")
+	s.expect(s.Write(dev, `{"set": [{"name": "KEY_FILE", "value": "two"}]}`), "stays a file, and the value is its contents")
 	s.Op(engine.Patch, config, `{"data": {"KEY_FILE": "three"}}`)
 	s.expect(s.Write(dev, `{"set": [{"name": "KEY_FILE", "value": "/a/path"}], "keep_references": true}`), "skipped KEY_FILE")
 	s.Write(prod, `{"from": "dev", "promote": "KEY_FILE"}`)
@@ -180,7 +180,7 @@ func TestRolesAndFilesCanBeProposed(t *testing.T) {
 	dana.Write(dev, `{"set": [{"name": "KEY_FILE", "value": "contents", "file": true}]}`)
 
 	at := dana.propose(`{"from": "dev", "promote": ["KEY_FILE"], "set": [{"name": "URL", "from": "database/creds/web.prod.shop"}]}`)
-	o.expect(dana.review(at), "!private-host", "!contents")
+	o.expect(dana.review(at), "PRESENT-ADDRESS", "!private-host", "!contents")
 	o.expect(lead.review(at), "@private-host/shop", "default_ttl of 24h", "becomes a file", "!contents", "!example")
 	lead.Write(at+"/apply", `{"grant": true}`)
 	o.expect(lead.Op(engine.Read, prod, ""), "file:true", "from:database/creds/web.prod.shop")
@@ -188,7 +188,7 @@ func TestRolesAndFilesCanBeProposed(t *testing.T) {
 	at = dana.propose(`{"set": [{"name": "KEY_FILE", "keep_value": true, "file": false}]}`)
 	o.expect(lead.review(at, "KEY_FILE"), "no longer a file", "!contents")
 	lead.Write(at+"/apply", `{}`)
-	o.expect(lead.Op(engine.Read, prod, ""), "!file:true")
+	o.expect(lead.Op(engine.Read, prod, ""), "name:KEY_FILE", "!file:true")
 }
 
 func TestRoleNeedsItsConnection(t *testing.T) {
@@ -206,7 +206,7 @@ func TestRoleNeedsItsConnection(t *testing.T) {
 
 func TestTermsMentionTheCache(t *testing.T) {
 	s := newServiceWithRoles(t)
-	s.expect(s.Op(engine.Write, dev, fromRole("URL", shopRole, "pg://db")), "!cache")
+	s.expect(s.Op(engine.Write, dev, fromRole("URL", shopRole, "pg://db")), "notes:[]", "Each program gets its own database account", "!cache")
 	s.Write("sys/apps/web/orders/dev/cache", `{"max_age_seconds": 86400}`)
 	s.expect(s.Op(engine.Write, dev, fromRole("TOKEN", tokenRole, "")), "cannot start during an outage")
 }

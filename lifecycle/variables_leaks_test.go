@@ -33,7 +33,7 @@ func TestRestartInventsNoReaders(t *testing.T) {
 	s.expect(s.Readers(config), "early", "!inspector")
 	s.Advance(8 * time.Minute)
 	s.store(dev, "LATER_KEY", "example")
-	s.expect(s.Write(dev+"/leaked", `{"names": ["LATER_KEY"]}`), "!early")
+	s.expect(s.Write(dev+"/leaked", `{"names": ["LATER_KEY"]}`), "name:first-operator", "!early")
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "early")
 }
 
@@ -53,7 +53,7 @@ func TestLeakMarksShortKeysAndKeysInText(t *testing.T) {
 		s.expect(s.statuses(prod), fmt.Sprintf("<COPY%d credential leaked>", i), "<QUEUE credential >")
 	}
 	s.Write(dev+"/leaked", `{"names": ["KEY"], "undo": true, "reason": "a test key"}`)
-	s.expect(s.statuses(prod), "!leaked")
+	s.expect(s.statuses(prod), "=[<COPY0 credential > <COPY1 credential > <COPY2 credential > <COPY3 credential > <COPY4 credential > <QUEUE credential >]")
 }
 
 func TestPromotionCarriesAMarkWithoutADigest(t *testing.T) {
@@ -77,7 +77,7 @@ func TestInspectExplainsLeakedProgramsAndBrokenTargets(t *testing.T) {
 	s.store(dev, "KEY", "second")
 	s.store(dev, "PORT", "2")
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "stale still runs with a leaked value")
-	s.expect(s.Op(engine.Read, dev+"/variables/PORT", ""), "!leaked value")
+	s.expect(s.Op(engine.Read, dev+"/variables/PORT", ""), "name:stale", "!leaked value")
 	s.Write(dev, setURL)
 	s.breakTarget()
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", ""), "is broken", "!cannot read its value")
@@ -92,11 +92,11 @@ func TestReturningValueNamesItsPrunedPast(t *testing.T) {
 	}
 	store("example")
 	s.named("early").Op(engine.Read, config, "")
-	s.expect(s.Write(dev+"/leaked", `{"names": "DB", "dry_run": true}`), "early")
+	s.expect(s.Write(dev+"/leaked", `{"names": "DB", "dry_run": true}`), "early", "It is uncertain whether early has read this value")
 	for i := range 12 {
 		store(fmt.Sprint("other", i))
 	}
-	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "!early")
+	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "name:first-operator", "!early")
 	store("example")
 	s.expect(s.Op(engine.Read, dev+"/variables/KEY", ""), "early")
 	s.expect(s.Op(engine.Read, dev+"/variables/DB", ""), "Versions that are gone", "!90 days")
@@ -121,13 +121,13 @@ func TestLeakLastsWhileAProgramRunsWithIt(t *testing.T) {
 	s.store(dev, "URL", "a literal")
 	s.expect(s.statuses(dev), "<KEY credential >", "<URL credential leaked>")
 	own := service{s.By(s.with("own", `path "secret/+/web/orders/*" { capabilities = ["read"] }`))}
-	s.expect(own.statuses(dev), "!leaked")
+	s.expect(own.statuses(dev), "=[<KEY credential > <PORT setting > <URL credential >]")
 	s.Write(dev, `{"unset": "URL"}`)
 	s.expect(s.warnings(dev), "URL was removed")
 	s.Write("secret/destroy/web/shared/dev/db", `{"versions": [1]}`)
 	s.expect(s.warnings(dev), "may have a leaked value")
 	program.Op(engine.Delete, "sys/instances/a", "")
-	s.expect(s.warnings(dev), "!leaked")
+	s.expect(s.warnings(dev), "=[]")
 }
 
 func (s service) warnings(path string) []string {

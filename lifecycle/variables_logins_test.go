@@ -37,7 +37,7 @@ func TestSavingDecidesEachVariable(t *testing.T) {
 
 			s.expect(s.Write(passwordSchedule, `{"unrelated": [%q]}`, name), "unrelated:[web/orders:"+name+"]", "Follows the rotation: DB_PASSWORD, DB_USERNAME.")
 			s.expect(s.Write(passwordSchedule, `{"every": "30d"}`), "unrelated:[web/orders:"+name+"]")
-			s.expect(s.referenceTexts(), "!"+name)
+			s.expect(s.referenceTexts(), "=[DB_PASSWORD=${DB_PASSWORD#value} DB_USERNAME=${DB_PASSWORD#id}]")
 
 			s.expect(s.Write(passwordSchedule, `{"follow": [%q]}`, name), "unrelated:[]", "Unrelated, and unchanged: DB_DATABASE, POSTGRES_DB.")
 			s.expect(s.referenceTexts(), name+linked, "!DB_DATABASE", "!POSTGRES_DB")
@@ -63,7 +63,7 @@ func TestWrongDecisionsChangeNothing(t *testing.T) {
 	} {
 		s.Rejects(engine.Write, passwordSchedule, "{"+decisions+"}", want)
 	}
-	s.expect(s.referenceTexts(), "!DB_PASSWORD")
+	s.expect(s.referenceTexts(), "=[REPORTS=postgres://db/${NAME}?user=${NAME}]")
 }
 
 // The rule applied only to URLs, and the worker tested the database "postgres".
@@ -99,9 +99,9 @@ func TestFurtherServersOfALoginAreTested(t *testing.T) {
 		name, _, _ := strings.Cut(variables, "=")
 		t.Run(name, func(t *testing.T) {
 			s := newSeparate(t, strings.Fields(variables)...)
-			s.expect(s.Write(passwordSchedule, `{}`), want)
+			s.expect(s.Write(passwordSchedule, `{}`), "db:5432/shop", want)
 			s.Write(passwordSchedule, `{"unrelated": [%q]}`, name)
-			s.expect(s.Write(passwordSchedule, `{"dry_run": true}`), "!replica:")
+			s.expect(s.Write(passwordSchedule, `{"dry_run": true}`), "db:5432/shop", "!replica:")
 		})
 	}
 }
@@ -158,7 +158,7 @@ func TestALaterVariableStopsAllButALeak(t *testing.T) {
 			for range 3 {
 				take()
 			}
-			s.expect(s.moved("DB_PASSWORD"), "!"+firstKey)
+			s.expect(s.moved("DB_PASSWORD"), "value:*", "!"+firstKey)
 		})
 	}
 }

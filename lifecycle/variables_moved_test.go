@@ -17,7 +17,7 @@ func TestMoveKeepsTheWritersOfAValue(t *testing.T) {
 	s.Write("sys/move", `{"from": "secret/web/shared/dev/old", "to": "secret/web/shared/dev/db"}`)
 	s.Write(dev, setURL)
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", "")["readers"], "dana")
-	s.expect(s.Op(engine.Read, "sys/readers/"+target, "")["readers"], "!dana")
+	s.expect(s.Op(engine.Read, "sys/readers/"+target, "")["readers"], "=[]")
 	s.expect(s.Write("sys/access/offboard", `{"person": "dana", "dry_run": true}`)["read"], "secret/web/shared/dev/db")
 }
 

@@ -42,7 +42,7 @@ func TestNoRouteTakesATargetFromAService(t *testing.T) {
 			s.Write(dev, setURL)
 			_, err := s.Do(s.Request(op.Verb, op.Path, op.Input))
 			s.expect(err, "web/orders (dev) would no longer start", "URL in web/orders (dev)", "conclave env unset URL --service web/orders --env dev")
-			s.expect(s.statuses(dev), "!broken")
+			s.expect(s.statuses(dev), "=[<KEY credential > <PORT setting > <URL credential >]")
 			s.Write(dev, `{"unset": "URL"}`)
 			s.Must(op.Verb, op.Path, op.Input)
 		})

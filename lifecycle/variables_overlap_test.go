@@ -42,7 +42,7 @@ func TestSavingLinksEachVariableOfTheAccount(t *testing.T) {
 		"other forms": {
 			[]string{"URL=host=shop dbname=shop user=shop pass" + "word=PW", "JDBC=jdbc:postgresql://a:5433,b:5433/shop?user=shop&pass" + "word=PW"},
 			"",
-			[]string{"dbname=shop user=${URL#id} pass", "?user=${URL#id|url}&", "a:5433/shop (JDBC) and b:5433/shop (JDBC)"},
+			[]string{"dbname=shop user=${URL#id} password=${URL#value}", "?user=${URL#id|url}&", "a:5433/shop (JDBC) and b:5433/shop (JDBC)"},
 		},
 		"siblings": {
 			[]string{"URL=postgres://shop:PW@db/shop", "DB_PASSWORD=PW", "DB_USERNAME=shop", "DB_HOST=db", "DB_READ_HOST=replica", "DB_NAME=shop", "REDIS_PASSWORD=PW", "REDIS_USER=shop"},
@@ -57,7 +57,7 @@ func TestSavingLinksEachVariableOfTheAccount(t *testing.T) {
 		"golang-migrate": {
 			[]string{"URL=shop:PW@tcp(db:3306)/shop", "MIGRATE=mysql://shop:PW@tcp(db:3306)/shop", "SHORT=shop:PW@(replica)/shop"},
 			"",
-			[]string{"MIGRATE=mysql://shop:${URL#value|url}@tcp(db:3306)/shop", "SHORT=shop:${URL#value}@(replica)", "replica:3306/shop (SHORT)", "![tcp("},
+			[]string{"MIGRATE=mysql://shop:${URL#value|url}@tcp(db:3306)/shop", "SHORT=shop:${URL#value}@(replica)", "at db:3306/shop (MIGRATE, URL) and replica:3306/shop (SHORT)."},
 		},
 		"MariaDB": {
 			[]string{"URL=mysql://shop:PW@db/shop?ssl_verify_identity=true", "GO=shop:PW@tcp(replica:3306)/shop"},
@@ -70,9 +70,9 @@ func TestSavingLinksEachVariableOfTheAccount(t *testing.T) {
 			preview := s.Write(rotations+"URL/schedule", `{"every": "30d", "dry_run": true%s}`, c.decisions)
 			saved := s.Write(rotations+"URL/schedule", `{"every": "30d", "basis": %q%s}`, preview["basis"], c.decisions)
 			s.expect([]any{s.referenceTexts(), preview["preview"]}, c.want...)
-			s.expect(saved, "rotator:database/overlap", "rotation_id: ", "!"+firstKey)
+			s.expect(saved, "rotator:database/overlap", "rotation_id:", "!"+firstKey)
 			before := s.referenceTexts()
-			s.expect(s.Write(rotations+"URL/schedule", `{"every": "60d"}`), "rotation_id: ", "version:1")
+			s.expect(s.Write(rotations+"URL/schedule", `{"every": "60d"}`), "rotation_id:", "version:1")
 			s.expect(s.referenceTexts(), fmt.Sprint(before))
 		})
 	}
@@ -110,14 +110,14 @@ func TestEditsKeepTheReferencesOfASchedule(t *testing.T) {
 	s := newOverlap(t, "URL=postgres://shop:PW@db/shop", "DIRECT=postgres://shop:PW@db/shop?x=1")
 	s.Write(rotations+"URL/schedule", `{"every": "30d"}`)
 	const edit, login = `{"set": [{"name": "URL", "reference": true, "value": %q}]}`, "postgres://${secret/web/orders/dev/URL#id|url}:${secret/web/orders/dev/URL#value|url}@"
-	s.expect(s.Write(dev, edit, login+"db/shop?sslmode=require"), "!not rotated")
+	s.expect(s.Write(dev, edit, login+"db/shop?sslmode=require"), "notes:[]")
 	s.Rejects(engine.Write, dev, fmt.Sprintf(edit, "postgres://shop:${secret/web/orders/dev/URL#value|url}@db/shop"), "keep ${secret/web/orders/dev/URL#id}")
 	s.Write(dev, `{"unset": "DIRECT"}`)
 	s.expect(s.Write(dev, edit, login+"new/shop"), "URL is not rotated from now on", "new:5432")
 	s.expect(s.Op(engine.Read, dev, ""), "status:rotation-postponed")
 	s.expect(s.Write(rotations+"URL", `{"dry_run": true}`), "take turns at db:5432", "No rotation can begin")
 	s.expect(s.Write(rotations+"URL/schedule", `{}`), "take turns at new:5432", "db:5432/shop is no longer rotated")
-	s.expect(s.Op(engine.Read, dev, ""), "!rotation-postponed")
+	s.expect(s.Op(engine.Read, dev, ""), "name:URL", "!rotation-postponed")
 }
 
 func TestASharedSetOfVariablesGetsASchedule(t *testing.T) {
@@ -139,19 +139,19 @@ func TestAScheduleHasOnePause(t *testing.T) {
 	const pause, control = "sys/rotation/pause/secret/web/orders/dev/SESSION", rotations + "SESSION/control"
 	s.Write(rotations+"SESSION/schedule", `{"rotator": "random", "every": "30d"}`)
 	developer := s.By(s.with("developer", `path "secret/*" { capabilities = ["read", "update"] }`))
-	isPaused := func(want string) { s.expect(s.Op(engine.Read, rotations+"SESSION", "")["state"], want+"notes:[paused") }
+	hasNotes := func(want string) { s.expect(s.Op(engine.Read, rotations+"SESSION", "")["state"], "notes:"+want) }
 	developer.Write(pause, `{"paused": true, "reason": "freeze"}`)
-	isPaused("")
+	hasNotes("[paused]")
 	s.Write(control, `{"action": "resume"}`)
-	isPaused("!")
+	hasNotes("[]")
 
 	s.Write(control, `{"action": "pause"}`)
 	developer.Rejects(engine.Write, pause, `{"paused": false}`, "an admin has paused")
 	developer.Write(pause, `{"paused": true, "until": %q}`, s.Node.Now().Add(time.Minute).Format(time.RFC3339))
 	s.Advance(10 * time.Minute)
-	isPaused("")
+	hasNotes("[paused]")
 	s.Write(pause, `{"paused": false}`)
-	isPaused("!")
+	hasNotes("[]")
 
 	s.Write("sys/rotation/policies/all", `{"path": "secret/web/*", "max_age": "90d", "paused": true}`)
 	s.Rejects(engine.Write, control, `{"action": "resume"}`, "paused its rotation policy")
@@ -187,7 +187,7 @@ func TestAnotherPasswordWithTheAlternatingUsernameIsRejected(t *testing.T) {
 			s.Rejects(engine.Write, setSchedule, setSettings, name+" of web/orders combines the username")
 			s.Write(dev, `{"set": [{"name": "DB_USER", "value": "app"}, {"name": "DB_PASSWORD", "value": "its-own"}]}`)
 			s.Write(setSchedule, setSettings)
-			s.expect(s.Op(engine.Read, commonSet, ""), "!rotation-postponed")
+			s.expect(s.Op(engine.Read, commonSet, ""), "scheduled:true", "!rotation-postponed")
 		})
 	}
 }
@@ -205,7 +205,7 @@ func TestAServiceCannotBreakTheScheduleOfItsSet(t *testing.T) {
 		s.Rejects(engine.Write, dev, `{"set": [{"name": "`+name+`", "value": "former"}]}`, "override both")
 		s.expect(s.Write(dev, `{"keep_references": true, "set": [{"name": %q, "value": "former"}]}`, name), "skipped "+name)
 	}
-	s.expect(s.Op(engine.Read, commonSet, ""), "!rotation-postponed")
+	s.expect(s.Op(engine.Read, commonSet, ""), "scheduled:true", "!rotation-postponed")
 	s.expect(s.Write(dev, `{"set": [{"name": "DB_HOST", "value": "other"}]}`), "DB_PASSWORD is not rotated from now on")
 	s.Rejects(engine.Write, dev, `{"unset": "web/common"}`, "--on SERVICE")
 	s.Op(engine.Delete, setSchedule, "")

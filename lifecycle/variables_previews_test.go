@@ -26,7 +26,7 @@ func TestPreviewsExpireAfterTheLastWrite(t *testing.T) {
 	s.expect(s.Write(previews+"/a", `{"set": [{"name": "DRY"}], "dry_run": true}`), "created:true")
 	s.expect(s.Write(previews+"/a", overridePort), "created:true", "!DRY")
 	s.Advance(6 * days)
-	s.expect(s.Write(previews+"/a", overridePort), "!created:true", "!changed:[PORT]")
+	s.expect(s.Write(previews+"/a", overridePort), "created:false", "changed:[]")
 	s.Advance(6 * days)
 	s.Op(engine.Delete, previewData+"a", "")
 	s.Write("secret/undelete/web/orders/dev/previews/a", `{"versions": [2]}`)
@@ -34,7 +34,7 @@ func TestPreviewsExpireAfterTheLastWrite(t *testing.T) {
 	s.Advance(2 * days)
 	s.Write("secret/undelete/web/orders/dev/previews/a", `{"versions": [2]}`)
 	s.Rejects(engine.Read, previewData+"a", "", "has expired")
-	s.expect(s.Op(engine.Read, previews, ""), "!PORT")
+	s.expect(s.Op(engine.Read, previews, ""), "previews:[]")
 	s.expect(s.Write(previews+"/a", `{"set": [{"name": "NEW"}]}`), "created:true", "!PORT")
 }
 
@@ -138,7 +138,7 @@ func TestPreviewsStopOnlyOlderClients(t *testing.T) {
 	s.Write(previews+"/a", overridePort)
 	stored := s.Must(engine.Read, previewData+"a", new(conclavev1.GetRequest)).(*conclavev1.GetResponse)
 	s.expect(stored.References, "0.5.0")
-	s.expect(client.SecretOf("a", stored).Files(), "!PREVIEW")
-	s.expect(s.Write(previews+"/a", `{"set": [{"name": "preview"}]}`), "!PREVIEW")
+	s.expect(client.SecretOf("a", stored).Files(), "=[]")
+	s.expect(s.Write(previews+"/a", `{"set": [{"name": "preview"}]}`), "notes:[]")
 	s.expect(s.Op(engine.Read, "sys/access/who/secret/web/orders/dev/previews/a", ""), "--previews")
 }

@@ -97,7 +97,7 @@ func TestProposalIsAppliedOnceByAReviewer(t *testing.T) {
 	o.dana.Rejects(engine.Read, at, `{"reveal": "KEY"}`, "their own")
 	o.lead.Rejects(engine.Write, o.lead.propose(setPort)+"/apply", "", "their own")
 	o.lead.Rejects(engine.Write, dev+"/proposals/"+path.Base(at)+"/apply", "", "no such")
-	o.expect(o.review(at), "!KEY")
+	o.expect(o.review(at), "state:pending", "changes:<nil>", "!KEY")
 
 	request := "sys/approvals/" + path.Base(at)
 	o.lead.Rejects(engine.Write, request+"/approve", "", "a reviewer applies it")
@@ -133,7 +133,7 @@ func TestProposalConfirmsNoGuess(t *testing.T) {
 		t.Errorf("a right guess gets %v, and a wrong one %v", a, b)
 	}
 	o.expect(lines(o.dana.review(o.dana.propose(`{"set": [{"name": "PORT", "value": "1"}]}`)).Changes), "<PORT change ?>1 >")
-	o.expect(o.dana.review(o.dana.propose(`{"rollback": 1}`)).Changes, "!KEY", "!PORT")
+	o.expect(o.dana.review(o.dana.propose(`{"rollback": 1}`)).Changes, "restored_version:1", "entries:[]", "!KEY", "!PORT")
 	for change, want := range map[string]string{
 		`{}`: "specify variables", `{"unset": ["NONE"]}`: "no variable", `{"rollback": 9}`: "no such earlier version",
 		`{"from": "prod", "promote": ["KEY"]}`: "must be able to read", `{"set": [{"name": "NODE_OPTIONS"}]}`: "how programs run",
@@ -147,7 +147,7 @@ func TestProposalConflictsAndEnds(t *testing.T) {
 	o := newOffice(t)
 	conflicting, rollback, late := o.dana.propose(setPort), o.dana.propose(`{"rollback": 1}`), o.dana.propose(promoteKey)
 	o.lead.store(prod, "PORT", "3")
-	o.expect(o.lead.review(conflicting), "conflict", "changed PORT", "!can_approve")
+	o.expect(o.lead.review(conflicting), "conflict", "changed PORT", "can_approve:false")
 	o.lead.Rejects(engine.Write, conflicting+"/apply", "", "changed PORT")
 	o.lead.Rejects(engine.Write, rollback+"/apply", "", "changed PORT")
 	o.lead.Write("sys/approvals/"+path.Base(conflicting)+"/deny", `{}`)
@@ -182,7 +182,7 @@ func TestProposalShowsWhereCredentialsGo(t *testing.T) {
 	o.expect(lines(o.lead.review(port).Changes), "is used by URL=", "the credential KEY")
 
 	shared := o.dana.propose(`{"grant": true, "set": [{"name": "DB", "reference": true, "value": "${secret/web/shared/prod/db#password}"}]}`)
-	o.expect(o.lead.review(shared), "DB refers to", "!can_approve")
+	o.expect(o.lead.review(shared), "DB refers to", "can_approve:false")
 	o.lead.Write("secret/data/web/shared/prod/db", `{"data": {"password": "shared"}}`)
 	o.lead.Rejects(engine.Write, shared+"/apply", "", "confirm that")
 	o.expect(o.lead.Write(shared+"/apply", `{"grant": true}`), "granted:[secret/data/web/shared/prod/db]")
@@ -239,7 +239,8 @@ func TestProposalCountsInALeaversReport(t *testing.T) {
 	o.lead.Write(o.dana.propose(`{"set": [{"name": "MAIL_KEY", "value": "example-mail"}, {"name": "SMS_KEY", "value": "example-sms"}]}`)+"/apply", `{}`)
 	o.lead.Write("sys/variables/web/orders/staging", `{"from": "prod", "promote": "SMS_KEY"}`)
 	o.lead.store(prod, "SMS_KEY", "example-new")
-	o.expect(o.lead.Write("sys/teams/web/remove", `{"member": "dana"}`), "environment:prod fields:[MAIL_KEY]", "environment:staging fields:[SMS_KEY]")
+	o.expect(o.lead.Write("sys/teams/web/remove", `{"member": "dana"}`), "fields:[MAIL_KEY]", "fields:[SMS_KEY]",
+		"commands:[conclave env set MAIL_KEY --service web/orders --env prod]", "commands:[conclave env set SMS_KEY --service web/orders --env staging]")
 }
 
 func TestProposalOfAValueThatLeaksMeanwhile(t *testing.T) {

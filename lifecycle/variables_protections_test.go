@@ -148,14 +148,14 @@ func TestARenamedCredentialStaysOne(t *testing.T) {
 	s.setText("DB_PASSWORD", "words")
 	s.setText("DB_HOST", "db")
 	swap := `{"set": [{"name": "DB_HOST", "value": "words"}, {"name": "DB_PASSWORD", "value": "db"}]`
-	s.expect(s.Write(dev, `%s, "dry_run": true, "describe": true}`, swap), "!words")
+	s.expect(s.Write(dev, `%s, "dry_run": true, "describe": true}`, swap), "changed:[DB_HOST DB_PASSWORD]", "view:*", "action:change", "!words")
 	s.Write(dev, "%s}", swap)
 	s.expect(s.info(dev, "DB_HOST").GetDeclared(), "credential")
 	s.expect(s.AuditText(), "variables_declared_credentials")
 
 	s.Write(dev, "%s", renaming("PORT", "HTTP_PORT", "1"))
 	s.Write(dev, "%s", renaming("DB_PASSWORD", "API_KEY", "db"))
-	s.expect([]string{s.info(dev, "HTTP_PORT").GetDeclared(), s.info(dev, "API_KEY").GetDeclared()}, "!credential")
+	s.expect([]string{s.info(dev, "HTTP_PORT").GetDeclared(), s.info(dev, "API_KEY").GetDeclared()}, "=[ ]")
 }
 
 func TestPromotingAnEqualValueCarriesItsKind(t *testing.T) {

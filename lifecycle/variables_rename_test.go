@@ -39,7 +39,7 @@ func TestRenameKeepsAgeNoteAndKind(t *testing.T) {
 
 		s.store(dev, "OTHER", "1") // the note of the removed variable is still stored
 		s.Write(dev, "%s", rename("OTHER", "API_KEY"))
-		s.expect(s.info(dev, "API_KEY").GetNote(), "!Billing")
+		s.expect(s.info(dev, "API_KEY").GetNote(), "=")
 	})
 }
 
@@ -92,7 +92,7 @@ func TestRenameRespectsSharedSets(t *testing.T) {
 func TestADevelopersRenameKeepsASetting(t *testing.T) {
 	o := newOffice(t)
 	o.dana.store(dev, "LOG_LEVEL", "debug")
-	o.expect(o.dana.Write(dev, "%s", rename("LOG_LEVEL", "LOGLEVEL")), "!admin")
+	o.expect(o.dana.Write(dev, "%s", rename("LOG_LEVEL", "LOGLEVEL")), "notes:[]")
 	o.expect(o.lead.info(dev, "LOGLEVEL").GetSetting(), "debug")
 }
 
@@ -168,7 +168,7 @@ func TestTeamMembersAreDeniedWithoutPathsAndPolicies(t *testing.T) {
 
 	o.Policy("other", `path "other/*" { capabilities = ["read"] }`)
 	o.expect(denial(service{&scenario.Stage{Stage: *o.Person("gus", "other", "default")}}, prodConfig), "no policy allows read")
-	o.expect(o.Must(engine.Read, "sys/internal/ui/permissions", checks), "!only_team_roles")
+	o.expect(o.Must(engine.Read, "sys/internal/ui/permissions", checks), "only_team_roles:false")
 }
 
 func TestAScheduleCanBeSavedAgainAfterARename(t *testing.T) {

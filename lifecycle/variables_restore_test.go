@@ -54,5 +54,5 @@ func TestRestoreKeepsTheFieldsOfASchedule(t *testing.T) {
 	saved := s.Snapshot()
 	s.Write(rotations+"URL/schedule", `{"rotator": "database/overlap"}`)
 	s.MustRestore(new(snapshot.Request), saved)
-	s.expect(s.Op(engine.Read, dev, ""), "!status:broken")
+	s.expect(s.Op(engine.Read, dev, ""), "name:URL", "!status:broken")
 }

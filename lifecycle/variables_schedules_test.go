@@ -48,21 +48,23 @@ func TestScheduleMovesOnlyTheCredential(t *testing.T) {
 	s.Write("secret/data/web/orders/dev/TOKEN", `{"data": {"other": "kept"}}`)
 	s.Write(dev+"/leaked", `{"names": ["URL"]}`)
 	s.ReadAs("aaaaaaaaaaaaaaaa", "web/orders/dev/config")
-	stored := s.Node.Now().UTC().Format(time.DateOnly)
+	stored := s.RotationState("web/orders/dev/config").Text("rotated")
 	s.Advance(48 * time.Hour)
 	s.expect(s.Write(rotations+"URL/schedule", `{"rotator": "database", "dry_run": true}`), "in place, at db.example:5432/shop (URL)", "becomes a reference", "!p@ss", "!p%40ss")
-	s.expect(s.referenceTexts(), "!URL=")
+	s.expect(s.referenceTexts(), "=[JOINED=mysql://shop:${DB_PASSWORD|url}@db/shop]")
 	s.Write(rotations+"URL/schedule", inPlace)
-	s.expect(s.Write(rotations+"URL", `{"here": true}`), "no grace period", "notes:[compromised", "rotated:"+stored)
+	s.expect(s.Write(rotations+"URL", `{"here": true}`), "no grace period", "notes:[compromised rotating]", "rotated:"+stored)
 	s.Write(rotations+"DSN/schedule", inPlace)
-	s.expect(s.Write(rotations+"DSN", `{"here": true}`), "!no grace period")
+	s.expect(s.Write(rotations+"DSN", `{"here": true}`), "changes its only password in place", "!no grace period")
 	s.setText("COPY", firstKey)
-	s.expect(s.Write(rotations+"JOINED/schedule", `{"dry_run": true}`), "config#COPY has the same value", "!#DB_PASSWORD has")
+	isCopy := func(name string) string { return "config#" + name + " has the same value" }
+	s.expect(s.Write(rotations+"JOINED/schedule", `{"dry_run": true}`), isCopy("COPY"), "!"+isCopy("DB_PASSWORD"))
 	s.Write(rotations+"JOINED/schedule", `{"unrelated": ["COPY", "TOKEN"]}`)
 	s.Write(rotations+"TOKEN/schedule", `{"rotator": "script", "id_variable": "ID"}`)
-	s.expect(s.referenceTexts(), "shop:${URL#value|url}@db.example/shop", "word='${DSN#value}'", "shop:${DB_PASSWORD#value|url}@db/",
+	s.expect(s.referenceTexts(), "shop:${URL#value|url}@db.example/shop", "password='${DSN#value}'", "shop:${DB_PASSWORD#value|url}@db/",
 		"DB_PASSWORD=${DB_PASSWORD#value}", "TOKEN=${TOKEN.2#value}", "ID=${TOKEN.2#id}")
-	s.expect([]any{s.moved("URL"), s.moved("DSN"), s.moved("TOKEN"), s.moved("TOKEN.2")}, "[value:p@ss]", "[value:a b]", "[other:kept]", "id:first")
+	s.expect([]any{s.moved("URL"), s.moved("DSN"), s.moved("TOKEN"), s.moved("TOKEN.2")},
+		"=[map[value:p@ss] map[value:a b] map[other:kept] map[id:first value:"+firstKey+"1]]")
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", ""), "status:leaked", "rotator:database", "state:read")
 }
 
@@ -116,7 +118,7 @@ func TestScheduledVariableStaysAttached(t *testing.T) {
 	s.expect(s.Write(dev, `{"restore": "URL"}`), "may reject the restored value")
 	s.Write(rotations+"URL/schedule", inPlace)
 	s.expect(s.Op(engine.Delete, "sys/apps/web/orders/dev", ""), "rotation schedule")
-	s.expect(s.RotationState("web/orders/dev/URL.2"), "!rotator:database")
+	s.expect(s.RotationState("web/orders/dev/URL.2"), "notes:[no-policy]", "!rotator:database")
 }
 
 func TestRandomSchedule(t *testing.T) {
@@ -147,10 +149,10 @@ func TestRandomSchedule(t *testing.T) {
 		after(0, true)
 		program().ConfirmAs("bbbbbbbbbbbbbbbb", "web/orders/dev/SESSION", 2)
 		after(0, false)
-		s.expect(s.Op(engine.Read, rotations+"SESSION", ""), "step:grace", "instance aaaa")
+		s.expect(s.Op(engine.Read, rotations+"SESSION", ""), "step:grace", "instance aaaaaaaaaaaaaaaa")
 		after(29, false)
 		after(2, true)
-		s.expect(s.Op(engine.Read, dev+"/variables/OLD", ""), "!overdue")
+		s.expect(s.Op(engine.Read, dev+"/variables/OLD", ""), "notes:[rotating]", "!overdue")
 		s.Write(rotations+"SESSION/control", `{"action": "finish"}`)
 		s.Write(rotations+"SESSION/control", `{"action": "pause"}`)
 		after(31, false)
@@ -160,8 +162,8 @@ func TestRandomSchedule(t *testing.T) {
 		after(10, true)
 		s.Write(rotations+"SESSION", `{"compromised": true}`)
 		s.RunJobsFor(time.Minute)
-		s.expect(s.moved("SESSION"), "!"+last)
-		s.expect(s.Op(engine.Read, dev, ""), "!leaked")
+		s.expect(s.moved("SESSION"), "value:*", "!"+last)
+		s.expect(s.Op(engine.Read, dev, ""), "name:SESSION", "!leaked")
 		last = s.moved("SESSION")["value"]
 		s.Op(engine.Delete, rotations+"SESSION", "")
 		after(31, false)
@@ -182,7 +184,7 @@ func TestRandomRejectsTheKeysOfIssuers(t *testing.T) {
 	s.Write("secret/data/web/orders/dev/SESSION", `{"data": {"value": %q}}`, "sk_live_"+firstKey)
 	s.Write("sys/rotation/rotate/secret/web/orders/dev/SESSION", "{}")
 	awaitState(s.Stage, "web/orders/dev/SESSION", "failure", "another system issues")
-	s.expect(s.moved("SESSION"), "sk_live_")
+	s.expect(s.moved("SESSION"), "value:sk_live_"+firstKey)
 }
 
 // "env rotate --every" saved a schedule that took the service down in each period.

@@ -40,7 +40,7 @@ func TestSetsSupplyWhatAServiceLacks(t *testing.T) {
 	s.expect(origins(), "HOST:web/extra>web/common")
 	s.expect(s.Op(engine.Read, dev+"/variables/URL", ""), "secret/web/extra/dev/config", "set:web/common")
 	s.expect(s.Write(extraSet, `{"set": [{"name": "HOST", "value": "other"}], "dry_run": true}`), "web/orders (dev), whose programs restart")
-	s.expect(s.Write(commonSet, `{"set": [{"name": "port", "value": "3"}]}`), "!restart")
+	s.expect(s.Write(commonSet, `{"set": [{"name": "port", "value": "3"}]}`), "port does not reach web/orders", "!restart")
 
 	s.Rejects(engine.Write, dev, `{"unset": "HOST"}`, "comes from the shared set web/extra")
 	s.Rejects(engine.Write, dev, `{"set": [{"name": "A", "value": "${NONE}", "reference": true}]}`, "neither the service nor its sets")
@@ -50,7 +50,7 @@ func TestSetsSupplyWhatAServiceLacks(t *testing.T) {
 	s.Rejects(engine.Write, commonSet+"/previews/pr", `{"set": [{"name": "HOST", "value": "pr"}]}`, "has no previews")
 
 	s.Write(dev, `{"rollback": 1}`)
-	s.expect(s.Op(engine.Read, "sys/policies/acl/app.web.orders.dev", ""), "!common", "!extra")
+	s.expect(s.Op(engine.Read, "sys/policies/acl/app.web.orders.dev", ""), "secret/data/web/orders/dev/*", "!common", "!extra")
 	s.expect(s.Op(engine.Read, dev+"/history", ""), "added:[web/common web/extra]")
 }
 
@@ -142,17 +142,17 @@ func TestLeakOfAnIncludedVariable(t *testing.T) {
 	limited := service{s.By(s.with("limited", `
 		path "secret/+/web/orders/*" { capabilities = ["read", "update"] }
 		path "secret/data/web/common/dev/config" { capabilities = ["read"] }`))}
-	s.expect(limited.Write(dev+"/leaked", leak, false), "you cannot change it")
+	s.expect(limited.Write(dev+"/leaked", leak, false), "you cannot change it", "you cannot read its value")
 	s.expect(s.statuses(dev), "<MAIL_KEY credential leaked>")
-	s.expect(s.statuses(commonSet), "!leaked")
+	s.expect(s.statuses(commonSet), "=[<HOST setting > <MAIL_KEY credential > <URL setting > <port setting >]")
 	s.store(commonSet, "MAIL_KEY", rand.Text())
-	s.expect(s.statuses(dev), "!leaked")
+	s.expect(s.statuses(dev), "=[<HOST setting > <KEY credential > <MAIL_KEY credential > <PORT setting > <URL setting >]")
 }
 
 func TestSettingsAreReturnedOnlyOnRequest(t *testing.T) {
 	s := newServiceWithSets(t)
 	s.Write(dev, `{"include": "web/common", "grant": true}`)
-	s.expect(s.Op(engine.Read, dev, ""), "!setting:")
+	s.expect(s.Op(engine.Read, dev, ""), "kind:setting", "!setting:")
 	s.expect(s.Op(engine.Read, dev+"/settings", ""), "setting:common", "!setting:http")
 	s.expect(s.AuditText(), "settings_shown")
 }

@@ -33,7 +33,7 @@ func TestEachVariableHasItsOwnAge(t *testing.T) {
 	s.Write(dev, `{"set": [{"name": "KEY", "value": "replaced"}]}`)
 	s.expect(s.statuses(dev), "<KEY credential >", "<REGION credential overdue>", "<DB credential overdue>", "<PORT setting >")
 	s.expect(s.Op(engine.Read, why+"dev/config", ""), "overdue_variables:[DB REGION]")
-	s.expect(s.RotationState("web/orders/prod/config")["notes"], "!overdue")
+	s.expect(s.RotationState("web/orders/prod/config")["notes"], "=[]")
 	metadata := s.By(s.with("metadata", `path "secret/metadata/*" { capabilities = ["read"] }
 		path "sys/rotation/*" { capabilities = ["read"] }`))
 	s.expect(metadata.Op(engine.Read, why+"dev/config", ""), "production-variables", "!REGION")
@@ -41,7 +41,7 @@ func TestEachVariableHasItsOwnAge(t *testing.T) {
 	s.Write("secret/metadata/web/orders/dev/config", `{"custom_metadata": {"public_fields": "REGION,DB"}}`)
 	s.expect(s.Op(engine.Read, why+"dev/config", ""), "overdue_variables:[DB]")
 	s.Write(dev, `{"unset": "DB"}`)
-	s.expect(s.RotationState("web/orders/dev/config")["notes"], "!overdue")
+	s.expect(s.RotationState("web/orders/dev/config")["notes"], "=[]")
 	s.Write(dev, `{"set": [{"name": "KEY", "value": "${PORT}"}]}`)
 	s.expect(s.statuses(dev), "<KEY credential overdue>")
 }
@@ -60,7 +60,7 @@ func TestMarkCoversCredentialsThatResembleSettings(t *testing.T) {
 		s.expect(s.RotationState("web/orders/dev/config")["notes"], "compromised")
 		s.Write(dev, `{"unset": %q}`, name)
 	}
-	s.expect(s.RotationState("web/orders/dev/config")["notes"], "!compromised")
+	s.expect(s.RotationState("web/orders/dev/config")["notes"], "=[no-policy]")
 }
 
 func TestInspectDerivesReadersFromVersions(t *testing.T) {
@@ -84,14 +84,14 @@ func TestInspectDerivesReadersFromVersions(t *testing.T) {
 	s.expect(key.Outdated, "early", "!late")
 	s.expect(key.Copies, "web/orders/prod", "!web/orders/dev")
 	s.expect(len(key.History), "2")
-	s.expect(key, "!second-example-key")
+	s.expect(key, "field:KEY", "!second-example-key")
 	s.expect(inspect("PORT").Readers, "early", "late")
 	s.expect(inspect("PORT").Outdated, "[]")
 
 	s.Write("sys/variables/web/shared/dev", setURL)
 	s.expect(inspect("URL").Users, "web/orders", "web/shared")
 	s.expect(inspect("URL").Sources, "secret/web/shared/dev/db", "!config")
-	s.expect(inspect("KEY").Omitted, "!90 days")
+	s.expect(inspect("KEY").Omitted, "Reads of the last 10 seconds can be missing", "!90 days")
 	s.Advance(91 * 24 * time.Hour)
 	s.expect(inspect("KEY").Omitted, "90 days ago can be missing for secret/web/orders/dev/config")
 	s.Rejects(engine.Read, dev+"/variables/NONE", "", "has no variable")
@@ -119,11 +119,11 @@ func TestRecreatedAppGetsOnlyItsCreatorsAccess(t *testing.T) {
 	s.Op(engine.Delete, app, "")
 	s.By(s.with("own", `path "secret/+/web/orders/*" { capabilities = ["read", "list"] }
 		path "sys/apps/*" { capabilities = ["create", "read", "update"] }`)).Write("sys/services/web/orders", `{}`)
-	s.expect(s.Op(engine.Read, policy, ""), "!"+target)
+	s.expect(s.Op(engine.Read, policy, ""), "secret/data/web/orders/dev/*", "!"+target)
 	s.expect(s.Write(app+"/check", ""), "failed", "restore the grant")
 	s.Write("sys/services/web/orders", `{}`)
 	s.expect(s.Op(engine.Read, policy, ""), target)
-	s.expect(s.Write(app+"/check", ""), "!failed")
+	s.expect(s.Write(app+"/check", ""), "the service can read all", "!failed")
 }
 
 // A second leak renewed the time of the first mark, which then covered the values in between.

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/state"
 	"github.com/conclave-secrets/conclave/core/teams"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testmatch"
 )
 
 const (
@@ -34,11 +35,7 @@ func newService(t *testing.T) service {
 
 func (s service) expect(got any, parts ...string) {
 	s.Helper()
-	for _, part := range parts {
-		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(fmt.Sprint(got), text) == absent {
-			s.Errorf("want %q in %v", part, got)
-		}
-	}
+	testmatch.Expect(s, got, parts...)
 }
 
 func (s service) references(version uint32) int {
@@ -119,7 +116,7 @@ func TestReferencesLiveWithTheirVersion(t *testing.T) {
 	s.Write(config, `{"data": {"PORT": "4"}}`)
 	check(0)
 	s.MustRestore(new(snapshot.Request), saved)
-	s.expect(s.Op(engine.Write, dev, setURL), "!URL", "granted:[secret")
+	s.expect(s.Op(engine.Write, dev, setURL), "!URL", "granted:["+target+"]")
 	check(1)
 	s.expect(strings.Contains(s.AuditText(), "canary-text"), "false")
 }

@@ -54,7 +54,7 @@ func TestVaultClientsGetReferences(t *testing.T) {
 		isAudited = isAudited || strings.Contains(line, `"`+target+`"`) && strings.Contains(line, "implied_by") && strings.Contains(line, "program")
 	}
 	s.expect(isAudited, "true")
-	s.expect(s.literals(0), "!URL")
+	s.expect(s.literals(0), `={"KEY":"${PORT}","PORT":"1"}`)
 
 	r := s.Request(engine.Read, "secret/subkeys/web/orders/dev/config", new(conclavev1.SubkeysRequest))
 	r.Edge = "http"

@@ -45,13 +45,13 @@ func TestViewShowsSettingsAndWarns(t *testing.T) {
 	s.store(prod, "PORT", "1")
 	s.expect(s.view(dev, `"set": [{"name": "PORT", "value": "2"}, {"name": "KEY"}]`), "<PORT change 1>2 >", "<KEY change ?> >", "KEY empty:")
 	s.expect(s.view(prod, `"from": "dev", "promote": "KEY,PORT"`), "<KEY add ?>? dev>", "<PORT unchanged 1>1 dev>")
-	s.expect(s.view(dev, `"unset": "KEY,PORT", "base_version": 1`), "KEY conflict:", "!PORT conflict", "<PORT remove 1>? >")
+	s.expect(s.view(dev, `"unset": "KEY,PORT", "base_version": 1`), "=<KEY remove ?>? > KEY conflict: was changed by somebody else meanwhile;<PORT remove 1>? >")
 	s.expect(s.view(dev, setURL[1:len(setURL)-1]), "URL grants:", "includes secret/web/shared/dev/db#password")
 	s.Write(dev, `{"set": [{"name": "URL", "reference": true, "value": "%s"}]}`, "redis://:"+"inlined@cache:${PORT}/${KEY}")
 	s.expect(s.view(dev, `"set": [{"name": "PORT", "value": "2"}]`), "PORT used-by: is used by URL=", "the credential KEY", "a credential in its text", "!inlined")
 	s.expect(s.view(dev, `"set": [{"name": "URL", "value": "x"}]`), "URL replaces-reference:", "!inlined")
 	s.Write(dev+"/leaked", `{"names": ["KEY"]}`)
-	s.expect(s.Write(dev, `{"set": [{"name": "KEY"}]}`), "!view:map")
+	s.expect(s.Write(dev, `{"set": [{"name": "KEY"}]}`), "changed:[KEY]", "!view:")
 	s.expect(s.view(dev, `"restore": "KEY"`), "<KEY change >? version ", "KEY leaked:")
 	s.expect(s.Op(engine.Read, dev, ""), "empty:true")
 }
@@ -66,5 +66,5 @@ func TestHistoryViewHidesDeclaredAndDeletedValues(t *testing.T) {
 	s.expect(s.historyView(dev, ""), `4 from 1 by "": <DOOR remove ?>? ><PORT change 2>1 >`, "!4711")
 	s.expect(s.historyView(dev, "PORT"), "<PORT change 1>2 >", "<PORT add ?>1 >", "!DOOR")
 	s.Write("secret/delete/web/orders/dev/config", `{"versions": [2, 3]}`)
-	s.expect(s.historyView(dev, "")+s.historyView(dev, "PORT"), "!2>", "!>2")
+	s.expect(s.historyView(dev, "")+s.historyView(dev, "PORT"), "<PORT change ?>1 >", "<PORT change 1>? >", "!2>", "!>2")
 }

@@ -18,7 +18,7 @@ func TestARequirementCannotStopAService(t *testing.T) {
 		s.Rejects(engine.Write, "sys/approval-requirements/"+path, `{"approvers": ["lead"]}`, "web/orders (dev) would no longer start")
 	}
 	s.RequireApproval("secret/web/orders/dev/unused")
-	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "!require approval")
+	s.expect(s.Write("sys/apps/web/orders/dev/check", `{}`), "the service can read all", "!require approval")
 }
 
 // The check only warned that it could not read the variables.
