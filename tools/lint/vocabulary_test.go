@@ -33,6 +33,8 @@ var dialect = []wording{
 	avoid(`whoever`, "the caller, anyone who"),
 	avoid(`secret parts?`, "secret material"),
 	avoid(`(?:holds?|held) in full`, "have all permissions of"),
+	avoid(`(?:holds?|held|holding) back`, "withhold"),
+	avoid(`servers? (?:and|or) workers?`, "long-running program"),
 }
 
 // nonstandard applies only to the manual. Words that also have a standard meaning, such as
