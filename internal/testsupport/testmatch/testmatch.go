@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/conclave-secrets/conclave/internal/lazyregexp"
 )
 
 // Expect reports each part that does not apply to got. Values are compared as fmt prints them, and
@@ -140,7 +142,7 @@ func (d *document) check(part string) string {
 	return ""
 }
 
-var startsWithWord, endsWithWord = regexp.MustCompile(`^\w`), regexp.MustCompile(`\w$`)
+var startsWithWord, endsWithWord = lazyregexp.New(`^\w`), lazyregexp.New(`\w$`)
 
 // wholeWords matches a text unless it begins or ends within a word.
 func wholeWords(text string) *regexp.Regexp {
