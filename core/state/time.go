@@ -119,6 +119,9 @@ func (t *Tx) Older(path string) int64 {
 
 // indexOf returns the index of a record of the view.
 func (v *View) indexOf(path string, it *item) *engine.Index {
+	if v.orders == nil { // a scan that needs only paths then reads no index from memory
+		return it.index
+	}
 	expires := expiresOf(v.orders, path, it)
 	if expires == it.index.Expires {
 		return it.index
