@@ -3,6 +3,7 @@
 package breakglass
 
 import (
+	"crypto/rand"
 	"fmt"
 	"testing"
 	"time"
@@ -14,6 +15,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/order"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testsize"
 )
+
+// putUnique stores a password that no other secret has. A plan would list the others as copies.
+func (s *site) putUnique(path string) error {
+	_, err := s.operator.KV("").SetGenerated(s.Context(), path, fields{"password": rand.Text()}, client.SetClass("password"))
+	return err
+}
 
 // fillTeam adds certificates NAME-*, their tokens with leases, and the secrets that they can read.
 func (s *site) fillTeam(name string, n sizes) {
@@ -34,7 +41,7 @@ func (s *site) fillTeam(name string, n sizes) {
 		}
 		return err
 	})
-	s.each(n.secrets, func(i int) error { return s.put(fmt.Sprint(name, "/", i)) })
+	s.each(n.secrets, func(i int) error { return s.putUnique(fmt.Sprint(name, "/", i)) })
 }
 
 // fillUnrelated adds tokens, certificates, leases and secrets, by the thousand.
@@ -46,7 +53,7 @@ func (s *site) fillUnrelated(from, to int) {
 		s.call("write", fmt.Sprint("sys/bulk/copies/tokens/", accessor), nil)
 		s.call("write", "sys/bulk", fields{"mount": "ssh", "first": i, "count": 1000, "expires": time.Now().Add(time.Hour).Unix()})
 	}
-	s.each(to-from, func(i int) error { return s.put(fmt.Sprintf("web/%d/%d", (from+i)/100, from+i)) })
+	s.each(to-from, func(i int) error { return s.putUnique(fmt.Sprintf("web/%d/%d", (from+i)/100, from+i)) })
 }
 
 // restart gives the node another build, and lets it index its secrets.
@@ -60,8 +67,10 @@ func (s *site) restart(b harness.Build) {
 	s.call("read", "sys/search", fields{"query": "path:secret/none"})
 }
 
-// secondsOfPlan returns the median of three plans.
+// secondsOfPlan returns the median of three plans. It first lets the node finish the jobs that
+// follow an unseal or many writes.
 func (s *site) secondsOfPlan(selector string, targets int) float64 {
+	load.AwaitRest(s.T, []int{s.Nodes[0].PID()}, 2*time.Second)
 	var all []float64
 	for range 3 {
 		began := time.Now()
@@ -82,7 +91,7 @@ func TestTimeOfAPlan(t *testing.T) {
 	s.call("write", "sys/mounts/ssh", fields{"type": "ssh"})
 	s.call("write", "ssh/roles/otp", fields{"key_type": "otp", "default_user": "app", "cidr_list": "127.0.0.0/8"})
 	s.fillTeam("small", sizes{tokens: 50, leases: 24, certificates: 1, secrets: 25})
-	s.each(100, func(i int) error { return s.put(fmt.Sprint("leaked/", i)) })
+	s.each(100, func(i int) error { return s.putUnique(fmt.Sprint("leaked/", i)) })
 	small := func() [2]float64 {
 		return [2]float64{s.secondsOfPlan("certificate=small-*", 100), s.secondsOfPlan("path=secret/leaked", 100)}
 	}

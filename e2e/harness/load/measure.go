@@ -57,7 +57,7 @@ func (way Way) measure(t testing.TB, duration time.Duration) Measurement {
 	}
 	group.Wait()
 	elapsed := time.Since(began)
-	awaitRest(t, pids, way.Rest)
+	AwaitRest(t, pids, way.Rest)
 	spent := settled(t, pids) - before
 	var all []time.Duration
 	for _, one := range took {
@@ -114,9 +114,9 @@ func InTurns(t testing.TB, rounds int, duration time.Duration, ways ...Way) []Me
 // Median returns the value in the middle.
 func Median[T cmp.Ordered](all []T) T { return slices.Sorted(slices.Values(all))[len(all)/2] }
 
-// awaitRest returns once the processes have used less than 15% of a core in each second of a
+// AwaitRest returns once the processes have used less than 15% of a core in each second of a
 // period.
-func awaitRest(t testing.TB, pids []int, period time.Duration) {
+func AwaitRest(t testing.TB, pids []int, period time.Duration) {
 	t.Helper()
 	if period == 0 {
 		return
