@@ -92,7 +92,7 @@ func TestOrdersListWhatLacksALabel(t *testing.T) {
 	if got := r.LeftOut(selector, "missing-label"); got != want {
 		t.Errorf("the plan leaves out %q", got)
 	}
-	if p := r.PlanOf(selector); scenario.DescribeTargets(p.Targets, false) != "runner secret/ci/prod" || !strings.Contains(fmt.Sprint(p.Warnings), "have read 1") {
+	if p := r.PlanOf(selector); scenario.DescribeTargets(p.Targets, false) != "runner secret/ci/prod" || !strings.Contains(fmt.Sprint(p.Warnings), "have read 1.") {
 		t.Errorf("the plan has %q, and the warnings %q", scenario.DescribeTargets(p.Targets, false), p.Warnings)
 	}
 	said := r.Activate(scenario.Statement(selector, order.Quarantine))

@@ -145,7 +145,7 @@ func TestSignOffNeedsASecondPersonAndAllDecisions(t *testing.T) {
 	s.expect(s.decide(s.bob, none), "signed off")
 	_, err = s.Try(engine.Delete, s.path, "")
 	s.expect(err, "signed off")
-	if r := s.review(); r.SignedOffBy != "bob" || !strings.Contains(fmt.Sprint(r.NotCovered), "after the review started: 1") {
+	if r := s.review(); r.SignedOffBy != "bob" || !strings.Contains(fmt.Sprint(r.NotCovered), "after the review started: 1.") {
 		t.Errorf("the review is %v", r)
 	}
 }
