@@ -68,18 +68,12 @@ func buildPrograms(t *testing.T) string {
 	return binary
 }
 
-// changeCost has the sums of a fleet's turns.
+// changeCost has the means of a fleet's changes. Times are in seconds.
 type changeCost struct {
-	// delivery lasts until all programs have the value, and busy until they have also reported.
-	delivery, busy, busyCPU time.Duration
-	// idle is the time of the other fleet's turns.
-	idle, idleCPU   time.Duration
-	reports, memory float64
-}
-
-// netCPU is without what the nodes would have used anyway, mostly for keepalives.
-func (c changeCost) netCPU() float64 {
-	return c.busyCPU.Seconds() - c.busy.Seconds()*c.idleCPU.Seconds()/c.idle.Seconds()
+	// delivery lasts until all programs have the value. The CPU times also cover their reports, and
+	// netCPU is without what the nodes would have used anyway, mostly for keepalives.
+	delivery, cpu, netCPU float64
+	reports, memory       float64
 }
 
 // awaitReports returns the number of writes so far, once the programs have stopped reporting.
@@ -95,48 +89,42 @@ func (f *fleet) writes() float64 {
 	return f.metric(`conclave_request_duration_seconds_count\{.*"write".*\}`)
 }
 
-// changeInTurns changes the secrets of two fleets alternately.
-func changeInTurns(t *testing.T, rounds int, fleets [2]*fleet) (costs [2]changeCost) {
-	cpuOf := func(i int) time.Duration { cpu, _ := scheduled(t, fleets[i].Cluster); return cpu }
-	fleets[1].awaitReports()
-	for turn := range 2 * rounds {
-		i, other := turn%2, 1-turn%2
-		f, c := fleets[i], &costs[i]
-		writes, own, others, began := f.writes(), cpuOf(i), cpuOf(other), time.Now()
-		c.delivery += f.change()
+// costOfChanges runs a large fleet, and stops it again, because two cores cannot serve two.
+func costOfChanges(t *testing.T, build harness.Build, programs string, rounds float64) (c changeCost) {
+	f := newFleet(t, build, smallFleet)
+	defer f.kill()
+	defer f.stop()
+	f.binary = programs
+	f.start(largeFleet, false)
+	f.awaitReports()
+	idle := idleShares(t, f.Cluster)[0]
+	for range int(rounds) {
+		writes, began := f.writes(), time.Now()
+		before, _ := scheduled(t, f.Cluster)
+		c.delivery += f.change().Seconds() / rounds
 		c.memory = max(c.memory, f.memory())
-		c.reports += f.awaitReports() - writes
-		c.busy, c.busyCPU = c.busy+time.Since(began), c.busyCPU+cpuOf(i)-own
-		costs[other].idle, costs[other].idleCPU = costs[other].idle+time.Since(began), costs[other].idleCPU+cpuOf(other)-others
+		c.reports += (f.awaitReports() - writes) / largeFleet / rounds
+		after, _ := scheduled(t, f.Cluster)
+		c.cpu += (after - before).Seconds() / rounds
+		c.netCPU += ((after - before).Seconds() - idle*time.Since(began).Seconds()) / rounds
 		c.memory = max(c.memory, f.memory())
 	}
-	return costs
-}
-
-func reportChanges(t *testing.T, rounds, programs int, ours, theirs changeCost) {
-	ratio := func(name, unit string, a, b float64) string {
-		return fmt.Sprintf("%s %.2f (%.1f %s against %.1f %[4]s)", name, a/b, a, unit, b)
-	}
-	n := float64(rounds)
-	harness.Figure(t, fmt.Sprintf("two fleets of %d agents without turns get a changed secret alternately; means of %d changes each, sums of three nodes; a fleet's idle CPU is that during the other's turns", programs, rounds),
-		"CPU at most 0.5, time and memory at most 1", "against the newest release: %s", strings.Join([]string{
-			ratio("CPU with the reports", "s", ours.busyCPU.Seconds()/n, theirs.busyCPU.Seconds()/n), ratio("the same minus idling", "s", ours.netCPU()/n, theirs.netCPU()/n),
-			ratio("time until all have the value", "s", ours.delivery.Seconds()/n, theirs.delivery.Seconds()/n), ratio("most memory", "MiB", ours.memory, theirs.memory),
-			ratio("each program sends", "reports", ours.reports/n/float64(programs), theirs.reports/n/float64(programs)),
-		}, ", "))
+	return c
 }
 
 // TestChangeAgainstTheRelease follows docs/reference/performance.md#fleets.
 func TestChangeAgainstTheRelease(t *testing.T) {
 	testsize.Bench(t)
 	const rounds = 2
-	now, before := newFleet(t, harness.Profiled(), smallFleet), newFleet(t, newestRelease, smallFleet)
-	now.binary, before.binary = buildPrograms(t), harness.Program(t, harness.NewestRelease, programsSource)
-	// Only the first programs get one of the machine's inotify instances, and notice unread files.
-	for range largeFleet / (programsInAProcess / 2) {
-		now.start(programsInAProcess/2, false)
-		before.start(programsInAProcess/2, false)
+	ours := costOfChanges(t, harness.Build{}, buildPrograms(t), rounds)
+	theirs := costOfChanges(t, newestRelease, harness.Program(t, harness.NewestRelease, programsSource), rounds)
+	ratio := func(name, unit string, a, b float64) string {
+		return fmt.Sprintf("%s %.2f (%.1f %s against %.1f %[4]s)", name, a/b, a, unit, b)
 	}
-	costs := changeInTurns(t, rounds, [2]*fleet{now, before})
-	reportChanges(t, rounds, largeFleet, costs[0], costs[1])
+	harness.Figure(t, fmt.Sprintf("two fleets of %d agents without turns, one after the other; means of %d changes of a secret, sums of three nodes", largeFleet, rounds),
+		"CPU at most 0.5, time and memory at most 1", "against the newest release: %s", strings.Join([]string{
+			ratio("CPU with the reports", "s", ours.cpu, theirs.cpu), ratio("the same minus idling", "s", ours.netCPU, theirs.netCPU),
+			ratio("time until all have the value", "s", ours.delivery, theirs.delivery), ratio("most memory", "MiB", ours.memory, theirs.memory),
+			ratio("each program sends", "reports", ours.reports, theirs.reports),
+		}, ", "))
 }
