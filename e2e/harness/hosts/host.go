@@ -129,8 +129,8 @@ func (h *Host) stop(signal syscall.Signal) {
 			return nil
 		default:
 		}
-		// At its end, systemd pauses all processes. An nsenter pauses with its child, and the kernel
-		// keeps the host until that nsenter has continued and reaped it.
+		// At its end, systemd pauses all processes. An nsenter pauses with its child, and the
+		// kernel keeps the host until that nsenter has continued and reaped it.
 		_ = exec.Command("pkill", "-CONT", "--parent", strconv.Itoa(os.Getpid()), "--exact", "nsenter").Run()
 		return fmt.Errorf("%s did not stop", h.Name)
 	})
