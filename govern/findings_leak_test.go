@@ -281,3 +281,25 @@ func TestLeakClosesOnlyForTheReplacedAccount(t *testing.T) {
 		hasLeaks(s, "bare:closed both:closed machine:open same:closed user:open")
 	})
 }
+
+// A caller who could not read the secret saw a live finding as gone once its copy was removed.
+func TestOnlyAFindingThatIsKnownNotToBeLiveIsGone(t *testing.T) {
+	withFindings(t, func(t *testing.T, s *scenario.Stage) {
+		s.Store("db", "value")
+		s.Report("repo", scenario.FilesReport(scenario.Found("a", "value"), scenario.Found("b", "another")))
+		hasFindings(s, "a:live b:unmanaged")
+		s.Report("repo", scenario.FilesReport())
+		hasFindings(s, "a:live b:gone")
+
+		s.Policy("reader", `path "sys/findings" { capabilities = ["read"] }`)
+		seen := s.By(s.Token(&conclavev1.CreateTokenRequest{Policies: []string{"reader"}}).Token).Findings()
+		if len(seen) != 2 {
+			t.Fatalf("a caller without sudo sees %v", seen)
+		}
+		for _, f := range seen {
+			if f.State != "open" || f.Removed == nil {
+				t.Errorf("a caller who cannot read the secret sees %v", f)
+			}
+		}
+	})
+}

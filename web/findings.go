@@ -160,7 +160,7 @@ func (r *request) remedyCard(f *conclavev1.Finding) view.Block {
 	case f.MoreMatches:
 		t.Summary = "More credentials have this value."
 	case len(t.Rows) > 0:
-	case f.Place.GetPath() == "" || f.State == "gone" || f.Leak == "closed":
+	case f.Place.GetPath() == "" || f.Removed != nil || f.Leak == "closed":
 		return nil
 	default:
 		return view.NewCard("Move it into Conclave", view.Code{Label: "Run this where the file is", Text: r.command("scan adopt %s secret/PATH --owner %s", placeOf(f), f.Owner)})

@@ -101,7 +101,7 @@ func (s *Store) list(ctx context.Context, call *engine.Call, in *conclavev1.Find
 }
 
 func selects(in *conclavev1.FindingsRequest, f *conclavev1.Finding) bool {
-	byDefault := in.Leak != "" || f.State != stateGone || f.Leak != leakClosed
+	byDefault := in.Leak != "" || f.Removed == nil || f.Leak != leakClosed
 	return (in.Class == "" || in.Class == f.Class) && (in.Leak == "" || in.Leak == f.Leak) && (in.State == "all" || in.State == f.State || in.State == "" && byDefault)
 }
 

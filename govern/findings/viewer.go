@@ -91,6 +91,9 @@ func (w *viewer) describe(f *finding, source *peerv1.FindingSourceRecord) *concl
 	if out.State == stateGone && f.isPastRetention(w.now) && !retained {
 		return nil
 	}
+	if out.State == stateGone && !w.sudo && len(known) == 0 { // gone would say that it is not live
+		out.State = stateOpen
+	}
 	return out
 }
 

@@ -66,7 +66,11 @@ func listText(all *conclavev1.Findings) fmt.Stringer {
 		if len(f.Matches) > 1 {
 			matches += " and others"
 		}
-		t.Add(f.Id, f.State, leakOf(f), f.Class, f.Owner, f.Source, placeOf(f), matches)
+		place := placeOf(f)
+		if f.Removed != nil && f.State != "gone" {
+			place += " (removed)"
+		}
+		t.Add(f.Id, f.State, leakOf(f), f.Class, f.Owner, f.Source, place, matches)
 	}
 	text := cli.Sections{t.Or(cli.Line("No findings."))}
 	if len(all.NotCovered) > 0 {
