@@ -62,8 +62,14 @@ type Policies struct {
 	MissingRole func(v *state.View, by *Caller, q policy.Question) string
 
 	policies  state.Cache[state.Key, engine.Revision, *policy.Policy]
-	acls      state.Cache[state.Key, engine.Revision, *policy.ACL]
+	acls      state.Cache[state.Key, engine.Revision, cachedACL]
 	templated state.Cache[string, engine.Revision, []string]
+}
+
+// cachedACL has the policies that it was made of, so that it outlasts writes of other policies.
+type cachedACL struct {
+	acl      *policy.ACL
+	policies []*policy.Policy
 }
 
 // Keep forgets what belongs to namespaces that are not open.
@@ -191,12 +197,17 @@ func (s *Policies) ACL(v *state.View, id *Caller, own *policy.Policy) (*policy.A
 func (s *Policies) aclOf(v *state.View, id *Caller, names []string, own *policy.Policy) (*policy.ACL, error) {
 	at := engine.Revision{Epoch: v.Revision().Epoch, Index: v.Marks()[state.Policies]}
 	shared := v.Key(strings.Join(names, " "))
-	if acl, ok := s.acls.Get(shared, at); ok && own == nil {
-		return acl, nil
+	cached, isCurrent := s.acls.Get(shared, at)
+	if isCurrent && own == nil {
+		return cached.acl, nil
 	}
 	all, err := s.Parsed(v, names)
 	if err != nil {
 		return nil, err
+	}
+	if cached.acl != nil && own == nil && slices.Equal(cached.policies, all) {
+		s.acls.Put(shared, at, cached)
+		return cached.acl, nil
 	}
 	if n := countRules(all); n > maxRules {
 		return nil, fault.New(fault.Denied, "the policies of this identity have %d rules in total, and the limit is %d; assign fewer policies", n, maxRules)
@@ -216,7 +227,7 @@ func (s *Policies) aclOf(v *state.View, id *Caller, names []string, own *policy.
 		}
 	}
 	if !templated {
-		s.acls.Put(shared, at, acl)
+		s.acls.Put(shared, at, cachedACL{acl, all})
 	}
 	return acl, nil
 }
