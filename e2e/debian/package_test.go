@@ -40,7 +40,7 @@ func TestPackageLifecycle(t *testing.T) {
 
 	// No peer could unseal the only node, so the upgrade leaves the restart to the operator.
 	s.run(`echo 'datacenter = "dc9"' >>/etc/conclave/conclave.hcl`)
-	s.run("dpkg -i /mnt/conclave_9.0.2_*.deb", "have the key shares ready", "systemctl restart conclave")
+	s.run("dpkg -i /mnt/conclave_9.0.2_*.deb", "have the key shares ready", `restart-grant --data-dir "/var/lib/conclave" && systemctl restart conclave`)
 	s.run("cat /etc/conclave/conclave.hcl", "dc9")
 	s.run(status, `"9.0.1"`)
 	s.run("systemctl restart conclave")
