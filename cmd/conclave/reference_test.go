@@ -285,7 +285,7 @@ These commands print their normal output and then exit with code %[2]d:
 | 'breakglass drill' | An objective was missed. |
 | 'breakglass status --wait' | The order did not run, a node has not confirmed it, or a target is failed, manual or residual. |
 
-'conclave scan' exits with code 3 if the scan is complete and has found secrets. 'conclave adopt' exits with code 3 if work remains.
+'conclave scan' exits with code 3 if the scan is complete and has found secrets. 'conclave adopt' exits with code 3 if work remains, and 'conclave env rotate' if the issuer may still accept an old value.
 
 'conclave run' exits with the code of its program. If a signal terminated the program, the code is 128 plus the signal number.
 `, cli.ExitUsage, cli.ExitFailed)

@@ -206,7 +206,7 @@ func compileACopy(t *testing.T, c *company.Company, app string) {
 	s.awaitStatus("worker.cache would keep a copy")
 	s.sh(compiled("srv/shop/worker.cache") + "; rm srv/shop/worker.cache")
 	second := s.stored("postgresql-shop", "password")
-	s.admin.Run(rotate...)
+	s.admin.Begin(rotate...)
 	testwait.Within(t, 3*time.Minute, func() error {
 		if _, err := pg.Query("shop", second, "SELECT 1"); err == nil {
 			return fmt.Errorf("the password has not changed")

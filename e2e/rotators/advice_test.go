@@ -86,7 +86,7 @@ func TestASecondScheduleSharesTheAccountOrTakesItOver(t *testing.T) {
 		return failure
 	}
 	first := strings.TrimSpace(s.env("get DATABASE_URL"))
-	s.env("rotate DATABASE_URL --yes")
+	s.Lead.Begin(shopArgs("env rotate DATABASE_URL --yes")...)
 
 	failure := refuse("jobs", first, "if another schedule has replaced it")
 	s.runPrinted(failure, "--stop")

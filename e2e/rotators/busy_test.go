@@ -126,6 +126,16 @@ func (s *busyShop) env(words string, more ...string) string {
 	return s.Lead.Run(shopArgs("env "+words, more...)...)
 }
 
+// unfinished is env for a command that must exit with code 3.
+func (s *busyShop) unfinished(words string) string {
+	s.t.Helper()
+	out, workRemains := s.Lead.Begin(shopArgs("env " + words)...)
+	if !workRemains {
+		s.t.Errorf("env %s exits with code 0, although an old value works:\n%s", words, out)
+	}
+	return out
+}
+
 // use stores a URL for each server, in the order DATABASE_URL, DIRECT_URL, REPLICA_URL.
 func (s *busyShop) use(scheme, database string, servers ...*dbtest.Server) {
 	s.servers = servers

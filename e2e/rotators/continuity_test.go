@@ -171,7 +171,7 @@ func TestNoLoginFailsAcrossScheduledRotations(t *testing.T) {
 			args = append(args, "--id", name+"_ID")
 		}
 		c.Lead.Run(args...)
-		c.Lead.Run(env("rotate", name, "--yes")...)
+		c.Lead.Begin(env("rotate", name, "--yes")...)
 	}
 	await(1)
 	for n := range testsize.Rounds(3, 0) {

@@ -85,7 +85,7 @@ func TestALeakStaysOpenForOtherHosts(t *testing.T) {
 	s.use("mysql", "test", s.primary)
 	s.env("leaked DATABASE_URL --yes")
 	s.Lead.Run("write", shopSchedule+"/schedule", "rotator=database")
-	wantText(t, s.env("rotate DATABASE_URL --yes --here"), "may still work", "shop@% at", "shop@localhost")
+	wantText(t, s.unfinished("rotate DATABASE_URL --yes --here"), "may still work", "shop@% at", "shop@localhost")
 	if err := s.primary.LoginOnSocket("shop", s.current().password); err != nil {
 		t.Fatalf("the account for the socket has not changed: %v", err)
 	}
@@ -143,6 +143,6 @@ func TestARotationOfTheReleaseCompletes(t *testing.T) {
 	if err := pg.Script(c.Lead.Run(args("env schedule KEY --sql")...)); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, c.Lead.Run(args("env rotate KEY --yes")...), "new value works")
+	wantText(t, outputOf(c.Lead, args("env rotate KEY --yes")...), "new value works")
 	c.Server.Run(args("run", "--", "sh", "-c", `psql -X "$KEY" -c 'SELECT 1'`)...)
 }

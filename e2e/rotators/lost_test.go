@@ -36,7 +36,7 @@ func startLaggingPair(t *testing.T, useDatabase func(*busyShop)) laggingPair {
 	s.west.Run(token, "operator", "dr", "follow")
 	s.awaitOutput("has all writes", s.followerStatus)
 	s.west.Nodes[0].Kill()
-	s.env("rotate DATABASE_URL --here --compromised --yes")
+	s.Lead.Begin(shopArgs("env rotate DATABASE_URL --here --compromised --yes")...)
 	s.lost = s.current()
 	return s
 }
@@ -104,11 +104,11 @@ func TestAProgramReturnsThePasswordOfALostRotation(t *testing.T) {
 			if n := strings.Count(program.Output(), "started as"); n != 1 {
 				t.Errorf("the program was started %d times with one password", n)
 			}
-			s.env("rotate DATABASE_URL --yes")
+			s.Lead.Begin(shopArgs("env rotate DATABASE_URL --yes")...)
 			for _, p := range []*company.Process{program, later} {
 				s.awaitOutput("starts: 2", func() string { return fmt.Sprint("starts: ", strings.Count(p.Output(), "started as")) })
 			}
-			s.env("rotate DATABASE_URL --finish --yes") // after a promotion, readers can be unknown
+			s.Lead.Begin(shopArgs("env rotate DATABASE_URL --finish --yes")...) // after a promotion, readers can be unknown
 			s.awaitProof(2)
 			s.wantLogin(s.lost, false)
 			s.wantNoFailures(anyError, "go")
@@ -150,7 +150,7 @@ func TestAFollowerOfValuesReturnsThePasswordOfALostRotation(t *testing.T) {
 func TestAProgramTakesTheEarlierPasswordIfTheDatabaseHasItAgain(t *testing.T) {
 	t.Parallel()
 	s := startLaggingPair(t, onPostgreSQL)
-	s.env("rotate DATABASE_URL --cancel") // the way back, so that the program has the second account
+	s.Lead.Begin(shopArgs("env rotate DATABASE_URL --cancel")...) // the way back, so that the program has the second account
 	program := s.runNamed(s.server)
 	s.primary.Exec("ALTER ROLE shop PASSWORD '" + s.first + "'")
 	s.forcePromotion()

@@ -72,7 +72,7 @@ func TestOneOrderReplacesSevenKinds(t *testing.T) {
 			args = append(args, "--id", name+"_ID")
 		}
 		c.Lead.Run(args...)
-		c.Lead.Run(c.env("rotate", name, "--yes")...)
+		c.Lead.Begin(c.env("rotate", name, "--yes")...)
 	}
 	for name := range issued {
 		c.await(c.Lead, "version 1 was rejected", c.env("inspect", name)...)

@@ -115,7 +115,7 @@ func TestAStoppedRolloutKeepsBothPasswords(t *testing.T) {
 	// A policy shortens the grace period, because logins do not last a day.
 	s.Alice.Run("rotation", "policy", "create", "short", "path=secret/web/shop/prod/DATABASE_URL", "max_age=30d", "grace=10m")
 	former := s.current()
-	wantText(t, s.env("rotate DATABASE_URL --yes"), "stays valid", "Waiting for")
+	wantText(t, s.unfinished("rotate DATABASE_URL --yes"), "stays valid", "Waiting for")
 	canceled := s.current()
 	s.await("a stopped rollout", func(x shopStatus) bool { return strings.Contains(fmt.Sprint(x.State.WaitingFor), "has stopped") })
 	wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --yes")...), "not rotated again", "--finish")
@@ -124,7 +124,7 @@ func TestAStoppedRolloutKeepsBothPasswords(t *testing.T) {
 	s.wantLogin(former, true)
 	s.wantLogin(canceled, true)
 
-	wantText(t, s.env("rotate DATABASE_URL --cancel"), "previous value again")
+	wantText(t, s.unfinished("rotate DATABASE_URL --cancel"), "previous value again")
 	if s.current() != former {
 		t.Fatal("the former value is not current again")
 	}
@@ -183,7 +183,7 @@ func TestALeakReplacesBothAccounts(t *testing.T) {
 	s.runBusy(s.server)
 	s.schedule()
 	s.run(s.server, "--on-change", "ignore", "--", "sleep", "3600") // it keeps the rotation on the second account
-	wantText(t, s.env("rotate DATABASE_URL --yes"), "stays valid")
+	wantText(t, s.unfinished("rotate DATABASE_URL --yes"), "stays valid")
 	leaked, planted := s.current(), account{"shop", rand.Text()}
 	intruder, err := s.primary.Login(leaked.user, leaked.password)
 	if err != nil {

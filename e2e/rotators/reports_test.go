@@ -56,10 +56,10 @@ func TestAnUnrevokedKeyStaysInReports(t *testing.T) {
 	s.Lead.Input(s.first).Run(shopArgs("env set API_KEY")...)
 	s.Developer.Run(shopArgs("env get API_KEY")...)
 	s.env("schedule API_KEY --yes --with files keys=" + keys)
-	s.env("rotate API_KEY --yes --here --scripts " + scripts)
+	s.unfinished("rotate API_KEY --yes --here --scripts " + scripts)
 	leaver := func() string { return s.Lead.Run("team", "remove", "web", "developer", "--dry-run") }
 	wantText(t, leaver(), "API_KEY")
-	s.env("rotate API_KEY --cancel")
+	s.Lead.Begin(shopArgs("env rotate API_KEY --cancel")...)
 	s.env("schedule API_KEY --stop")
 	if _, err := os.Stat(filepath.Join(keys, s.first)); err != nil {
 		t.Fatalf("the issuer was to keep the old key: %v", err)

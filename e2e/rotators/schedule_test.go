@@ -50,7 +50,7 @@ func TestAdminNeedsNoOperator(t *testing.T) {
 		{"schedule KEY --yes --with files keys=" + keys + "/typo", "Saved", false},
 		{here, "rotation has failed", true},
 		{"schedule KEY --yes keys=" + keys, "Saved", false},
-		{here, "--finish --here", false},
+		{here, "--finish --here", true},
 		{here + " --finish", "the old one is rejected", false},
 		{"inspect KEY", "version 1 was rejected", false},
 		{here + " --compromised", "version 2 was rejected", false},

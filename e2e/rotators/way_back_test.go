@@ -64,9 +64,9 @@ func TestFinishEndsOneHalf(t *testing.T) {
 	s.schedule()
 	worker.Stop() // without a known reader, each half waits for its grace period
 	first := s.current()
-	wantText(t, s.env("rotate DATABASE_URL --here --yes"), "stays valid", "the way back to shop follows")
+	wantText(t, s.unfinished("rotate DATABASE_URL --here --yes"), "stays valid", "the way back to shop follows")
 	second := s.current()
-	wantText(t, s.env("rotate DATABASE_URL --here --finish --yes"), "Version 1 is rejected", "The password of shop_b stays valid", "--finish --here")
+	wantText(t, s.unfinished("rotate DATABASE_URL --here --finish --yes"), "Version 1 is rejected", "The password of shop_b stays valid", "--finish --here")
 	s.wantLogin(first, false)
 	s.wantLogin(second, true)
 	wantText(t, s.env("rotate DATABASE_URL --here --finish --yes"), "the old one is rejected")
@@ -100,7 +100,7 @@ func TestAStoppedWayBackAfterAnOrderKeepsTheSecondAccount(t *testing.T) {
 	})
 	wantText(t, s.env("list"), "!leaked")
 
-	wantText(t, s.env("rotate DATABASE_URL --cancel"), "previous value again")
+	wantText(t, s.unfinished("rotate DATABASE_URL --cancel"), "previous value again")
 	status := s.await("the end", func(x shopStatus) bool { return x.State.Outcome == "canceled" })
 	if a := s.current(); a.user != "shop_b" || status.State.ReturningTo != "shop" {
 		t.Errorf("programs get %s, and the status is %+v", a.user, status)

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -104,6 +105,16 @@ func (u *User) Run(args ...string) string {
 		u.company.t.Fatal(err)
 	}
 	return out
+}
+
+// Begin is Run for a command that may leave work, and then exits with code 3.
+func (u *User) Begin(args ...string) (out string, workRemains bool) {
+	u.company.t.Helper()
+	out, err := u.Try(args...)
+	if exit, exited := errors.AsType[*exec.ExitError](err); err != nil && (!exited || exit.ExitCode() != 3) {
+		u.company.t.Fatal(err, out)
+	}
+	return out, err != nil
 }
 
 // Denied fails the test unless a command fails for lack of a permission.

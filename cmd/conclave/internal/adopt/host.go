@@ -17,9 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
-// workRemains is the exit code of a command that leaves something to do.
-const workRemains = cli.ExitCode(3)
-
 // withHost adds the flags of all adopt commands, and prints the report of run.
 func withHost(c *cobra.Command, run func(h *adopt.Host, args []string) (*adopt.Report, error)) *cobra.Command {
 	h, login := new(adopt.Host), ""
@@ -188,5 +185,5 @@ func show(c *cobra.Command, r *adopt.Report) error {
 	if len(r.Remaining) == 0 {
 		return cli.Show(c, r, lines(r.Done))
 	}
-	return cmp.Or[error](cli.Show(c, r, cli.Sections{lines(r.Done), append(lines{"Remaining:"}, r.Remaining...)}), workRemains)
+	return cmp.Or[error](cli.Show(c, r, cli.Sections{lines(r.Done), append(lines{"Remaining:"}, r.Remaining...)}), cli.WorkRemains)
 }

@@ -111,6 +111,9 @@ type ExitCode int
 
 func (c ExitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
+// WorkRemains is the exit code of a command whose output says what is left to do.
+const WorkRemains = ExitCode(3)
+
 // ErrReported makes a command exit with code 2 after its output has described the failure.
 var ErrReported = errors.New("")
 

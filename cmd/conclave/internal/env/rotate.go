@@ -43,7 +43,10 @@ func rotateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "rotate NAME", Short: "Rotate a credential at its issuer now", Args: cli.Positional("NAME"),
 		Long: `Rotate a credential at its issuer now, as "conclave env schedule" has saved it.
-You must be an admin of the environment. Repeat the command to retry a failed step.`,
+You must be an admin of the environment. Repeat the command to retry a failed step.
+
+The exit code is 3 if the issuer may still accept an old value, as while the
+rotation waits for a program.`,
 		Example: `  conclave env rotate -e prod DATABASE_URL
   conclave env rotate -e prod DATABASE_URL --compromised
   conclave env rotate -e prod DATABASE_URL --here`,
@@ -108,7 +111,7 @@ func (x *rotation) start() error {
 	if client.RotationOutcome(s.State) == "waiting" {
 		text := x.name + " was not rotated again, because its last rotation still waits for programs.\n" +
 			"To revoke the old value now, run: " + x.finishCommand(s)
-		return cli.ShowMessage(x.c, s, cli.Sections{cli.Line(text), scheduleFacts(s)})
+		return cmp.Or[error](cli.ShowMessage(x.c, s, cli.Sections{cli.Line(text), scheduleFacts(s)}), cli.WorkRemains)
 	}
 	return x.watch(s, false)
 }
@@ -156,18 +159,19 @@ func (x *rotation) cancel(a action) error {
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s of %s.", a.done, x.name)
+	text, exit := "", error(cli.WorkRemains)
 	switch outcome := client.RotationOutcome(s.State); {
 	case outcome == "canceled":
+		text, exit = fmt.Sprintf("%s of %s.", a.done, x.name), nil
 	case outcome == "waiting":
 		text = fmt.Sprintf("%s has its previous value again, as version %d. The canceled value is revoked when no program has it.", x.name, s.Version)
 	case s.Version > first.Version:
-		text = "It was too late to cancel: the issuer accepts only the new value of " + x.name + ", so programs get that."
+		text, exit = "It was too late to cancel: the issuer accepts only the new value of "+x.name+", so programs get that.", cli.ExitCode(cli.ExitFailed)
 	default:
 		text = "The cancellation is not complete, because no worker has settled which value works. It is retried.\n" +
 			"To settle it from this command, add --here. To give up, repeat --cancel after a failure."
 	}
-	return cli.ShowMessage(x.c, new(conclavev1.Nothing), cli.Sections{cli.Line(text), cli.Facts{{"Failure", s.State.Failure}}})
+	return cmp.Or(cli.ShowMessage(x.c, new(conclavev1.Nothing), cli.Sections{cli.Line(text), cli.Facts{{"Failure", s.State.Failure}}}), exit)
 }
 
 // follow returns the status that is final, or the last one within a time. With --here, it takes the
@@ -242,7 +246,11 @@ func (x *rotation) watch(first *conclavev1.ScheduleStatus, finishing bool) error
 	case s.Version == first.Version && first.State.Step != "grace":
 		return fmt.Errorf("the schedule was stopped or changed before %s got a new value", x.name)
 	}
-	return cli.ShowMessage(x.c, s, cli.Sections{cli.Line(x.result(s, finishing) + endsOn(s)), scheduleFacts(s)})
+	text, exit := x.remainder(s), error(cli.WorkRemains)
+	if text == "" {
+		text, exit = x.result(s, finishing), nil
+	}
+	return cmp.Or(cli.ShowMessage(x.c, s, cli.Sections{cli.Line(text + endsOn(s)), scheduleFacts(s)}), exit)
 }
 
 func (x *rotation) finishCommand(s *conclavev1.ScheduleStatus) string {
@@ -253,12 +261,10 @@ func (x *rotation) finishCommand(s *conclavev1.ScheduleStatus) string {
 	return command
 }
 
-func (x *rotation) result(s *conclavev1.ScheduleStatus, finishing bool) string {
+// remainder says why the issuer may still accept an old value, or returns "".
+func (x *rotation) remainder(s *conclavev1.ScheduleStatus) string {
 	switch proof := s.State.Proof; {
-	case s.Schedule.Rotator == "random" && finishing:
-		return "The grace period of " + x.name + " has ended."
-	case s.Schedule.Rotator == "random":
-		return x.name + " has a new value. Programs get it when they restart."
+	case s.Schedule.Rotator == "random": // it has no issuer
 	case s.State.ReturningTo != nil:
 		return x.wayBackResult(s)
 	case s.State.Step != "" && s.Schedule.Worker == "":
@@ -272,6 +278,17 @@ func (x *rotation) result(s *conclavev1.ScheduleStatus, finishing bool) string {
 		return x.name + " has a new value, but there is no proof that the old one is rejected."
 	case slices.Contains(s.State.Notes, "compromised"):
 		return x.name + " has a new value, but a leaked one may still work; see `" + x.command("inspect") + "`."
+	}
+	return ""
+}
+
+// result describes a rotation without a remainder.
+func (x *rotation) result(s *conclavev1.ScheduleStatus, finishing bool) string {
+	switch {
+	case s.Schedule.Rotator == "random" && finishing:
+		return "The grace period of " + x.name + " has ended."
+	case s.Schedule.Rotator == "random":
+		return x.name + " has a new value. Programs get it when they restart."
 	}
 	return cli.Printable(cmp.Or(s.State.Proof.Host, s.State.Proof.Worker)) + ": the new value works, and the old one is rejected."
 }
