@@ -116,7 +116,9 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 				continue
 			}
 		}
-		if !h.advise(ctx, r, s) {
+		if s.account == nil && s.failedRestart() != "" {
+			r.noteFailedRestart(s)
+		} else if !h.advise(ctx, r, s) {
 			r.failed(s, await(ctx, time.Until(until), func() error { return h.confirmed(ctx, s) }))
 		}
 	}

@@ -121,7 +121,7 @@ func (f *fleet) summary(r *conclavev1.Rollout, observed map[string]int) string {
 // remedies are by turn.Program.Needs.
 var remedies = map[string]string{
 	turn.NeedsGroup:      "Restart each long-running program that has no group with --group NAME, and give each job --on-change ignore.",
-	turn.NeedsAction:     "Give each such agent an on_change action, or set program_rereads = true.",
+	turn.NeedsAction:     "Give each such agent an on_change action, or set program_rereads = true. In a pod, use the annotation signal or program-rereads.",
 	turn.NeedsController: "Replace the injected pods with 'kubectl rollout restart', or let the sync controller deliver their variables.",
 }
 
