@@ -20,7 +20,7 @@ import (
 type olderServer struct {
 	warningServer
 	version            string
-	noRoute            bool
+	noRoute, noField   bool
 	statuses, requests atomic.Int32
 }
 
@@ -34,6 +34,10 @@ func (s *olderServer) Call(_ context.Context, in *conclavev1.CallRequest) (*conc
 	if s.noRoute {
 		detail := &conclavev1.Error{Reason: string(client.ErrNotFound), Message: "unsupported path", Code: string(client.ErrNoRoute), Details: map[string]string{"path": in.Path}}
 		return nil, must(status.New(codes.NotFound, detail.Message).WithDetails(detail)).Err()
+	}
+	if s.noField {
+		detail := &conclavev1.Error{Reason: string(client.ErrInvalid), Message: `unknown field "reject_skips"; valid fields: set`}
+		return nil, must(status.New(codes.InvalidArgument, detail.Message).WithDetails(detail)).Err()
 	}
 	return nil, status.Error(codes.PermissionDenied, "permission denied")
 }
@@ -94,6 +98,16 @@ func TestMissingRouteOfAnOlderServer(t *testing.T) {
 	} {
 		if out, _ := (&olderServer{version: c.server, noRoute: true}).run(t, c.line); !strings.Contains(out, c.want) {
 			t.Errorf("%s with %s: %s", c.line, c.server, out)
+		}
+	}
+}
+
+func TestUnknownFieldOfAnOlderServer(t *testing.T) {
+	t.Parallel()
+	for server, isOlder := range map[string]bool{"0.7.0-dev": true, version.Number: false} {
+		out, _ := (&olderServer{version: server, noField: true}).run(t, "team list")
+		if !strings.Contains(out, "reject_skips") || strings.Contains(out, "upgrade the server") != isOlder {
+			t.Errorf("with %s: %s", server, out)
 		}
 	}
 }

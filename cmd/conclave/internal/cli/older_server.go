@@ -20,8 +20,8 @@ import (
 const versionTimeout = 5 * time.Second
 
 // BlameOlderServer explains the error of a command if the server is unsupported, or is older than
-// this program and lacks the endpoint. No response has the server's version, so a command that
-// succeeds does not pay for the additional request.
+// this program and lacks the endpoint or a field. No response has the server's version, so a
+// command that succeeds does not pay for the additional request.
 func BlameOlderServer(c *cobra.Command, failed error) error {
 	if !mayLackFeature(c, failed) {
 		return failed
@@ -30,9 +30,15 @@ func BlameOlderServer(c *cobra.Command, failed error) error {
 	if err := checkSupported(server); err != nil {
 		return fmt.Errorf("%w\nThe request failed with: %s", err, failed.Error())
 	}
-	if server != "" && version.Compare(server, version.Number) < 0 && lacksEndpoint(c, failed) {
-		return fmt.Errorf("the server (version %s) is older than this command (version %s) and does not support `%s`; upgrade the server",
-			Printable(server), version.Number, c.CommandPath())
+	if server == "" || version.Compare(server, version.Number) >= 0 {
+		return failed
+	}
+	older := fmt.Sprintf("the server (version %s) is older than this command (version %s)", Printable(server), version.Number)
+	switch {
+	case lacksEndpoint(c, failed):
+		return fmt.Errorf("%s and does not support `%s`; upgrade the server", older, c.CommandPath())
+	case errors.Is(failed, client.ErrInvalid) && strings.Contains(failed.Error(), "unknown field"): // the error has no code
+		return fmt.Errorf("%w\nUnless you have mistyped that field, upgrade the server: %s", failed, older)
 	}
 	return failed
 }
