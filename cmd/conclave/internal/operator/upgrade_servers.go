@@ -29,7 +29,7 @@ func findWritableServers(ctx context.Context, s *stepSearch) {
 			for _, server := range all.GetServers() {
 				if !slices.ContainsFunc(server.Secrets, isRehearsed) {
 					s.add("the adopted server "+server.Host, "its files are writable, or are not searched for copies, so their rotations will wait; "+
-						"repeat its adoption there, with --check", advice.ForApp(app).Command("adopt PATH --cache"))
+						"repeat its adoption there, with --check", advice.ForApp(app).Command("adopt PATH --check COMMAND"))
 				}
 			}
 		}
