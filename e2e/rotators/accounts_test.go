@@ -83,7 +83,7 @@ func TestALeakIsReplacedInPlaceWithoutTheProcedure(t *testing.T) {
 			worker, leaked := s.server.Using(build).Start(shopArgs("rotation serve", t.TempDir())...), s.current()
 			wantText(t, outputOf(s.Lead, shopArgs("env rotate DATABASE_URL --yes")...), "cannot keep two passwords", "--sql")
 			s.wantLogin(leaked, true)
-			s.env("rotate DATABASE_URL --compromised --yes")
+			s.Lead.Begin(shopArgs("env rotate DATABASE_URL --compromised --yes")...)
 			s.awaitProof(i + 1)
 			s.wantLogin(leaked, false)
 			s.wantLogin(s.current(), true)

@@ -106,6 +106,7 @@ func TestASecondScheduleSharesTheAccountOrTakesItOver(t *testing.T) {
 	failure = refuse("heir", shared, "belongs to another schedule")
 	wantText(t, s.administer(printed(t, failure, `run (DROP .*)`))+s.administer(envOf("heir", "schedule DATABASE_URL --sql")), "!ERROR")
 	wantText(t, envOf("heir", "schedule DATABASE_URL --yes"), "Ready")
-	wantText(t, envOf("heir", "rotate DATABASE_URL --compromised --yes"), "Last proof", "version 1 was rejected")
+	rotated, _ := s.Lead.Begin(strings.Fields("env rotate DATABASE_URL --compromised --yes -e prod --service web/heir")...)
+	wantText(t, rotated, "Last proof", "version 1 was rejected")
 	s.wantLogin(former, false)
 }
