@@ -222,11 +222,6 @@ func (h *Host) awaitOwnAgent(ctx context.Context, until time.Time) {
 	}
 }
 
-func (r *Report) noteFailedRestart(s *secret) {
-	r.remains("%s. Version %d of %s has passed the check on %d of %d servers; store another value, or use `conclave kv rollback`, because a reboot can install this one.",
-		s.failedRestart(), s.version, s.name(), len(s.restarted()), len(s.servers()))
-}
-
 func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
 	var err error
 	for before := "-"; ctx.Err() == nil; { // servers restart in turn, so each result extends the wait
@@ -243,8 +238,8 @@ func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
 		}
 		break
 	}
-	if s.failedRestart() != "" {
-		r.noteFailedRestart(s)
+	if failure := s.failedRestart(); failure != "" {
+		r.remains("%s. Version %d of %s has passed the check on %d of %d servers; store another value, or use `conclave kv rollback`, because a reboot can install this one.", failure, s.version, s.name(), len(s.restarted()), len(s.servers()))
 	} else if err = cmp.Or(err, ctx.Err()); err != nil {
 		r.remains("%s: %v.", s.name(), err)
 	} else if !h.reportUnread(ctx, r, s) {

@@ -90,6 +90,9 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 	} else if err := h.delivered(secrets, files...); err != nil {
 		r.remains("Delivery: %v.", err)
 	}
+	if slices.ContainsFunc(j.Files, h.heldBack) {
+		r.remains("A reboot would install a value that the programs have not accepted. If it is bad, store another value, or use `conclave kv rollback`.")
+	}
 	h.reportCache(ctx, r, until)
 	var all []*secret
 	for _, at := range used {
@@ -116,9 +119,7 @@ func (h *Host) status(ctx context.Context, until time.Time) (*Report, error) {
 				continue
 			}
 		}
-		if s.account == nil && s.failedRestart() != "" {
-			r.noteFailedRestart(s)
-		} else if !h.advise(ctx, r, s) {
+		if !h.advise(ctx, r, s) {
 			r.failed(s, await(ctx, time.Until(until), func() error { return h.confirmed(ctx, s) }))
 		}
 	}

@@ -103,7 +103,7 @@ func renewCertificates(t *testing.T, c *company.Company, app string) {
 	if s.sh(matches+"; cat etc/nginx/shop.crt") != first.PEM() {
 		t.Error("the rollback has not restored the certificate")
 	}
-	lacks(t, s.adopt(3, "status", "shop.crt is valid only until", "a reboot can install this one"), "is not the certificate")
+	lacks(t, s.adopt(3, "status", "shop.crt is valid only until", "A reboot would install a value"), "is not the certificate")
 
 	// A retry with the rejected files says nothing about a version that the agent has yet to
 	// deliver.
