@@ -12,6 +12,8 @@ type census struct {
 	// rosters has every group of which a program has a record.
 	rosters map[string]*roster
 	excused map[string]bool
+	// counted are the IDs of adopted servers, each of which can have several records.
+	counted map[string]bool
 	app     turns
 }
 
@@ -69,7 +71,7 @@ func (t test) holdsBack(version uint32) bool {
 func lower(a, b uint32) uint32 { return min(cmp.Or(a, b), b) }
 
 func (f *Fleet) census() *census {
-	c := &census{Fleet: f, rosters: map[string]*roster{}, excused: map[string]bool{}}
+	c := &census{Fleet: f, rosters: map[string]*roster{}, excused: map[string]bool{}, counted: map[string]bool{}}
 	for _, id := range f.Excused {
 		c.excused[id] = true
 	}
@@ -138,6 +140,12 @@ func (c *census) addMember(r *roster, p *Program, isBusy bool) {
 	isYetToRespond := p.Step == "" && p.Health != "" && len(c.expected(p)) > 0
 	if p.isSick() || isYetToRespond && !isBusy {
 		r.unavailable++
+	}
+	if p.Adopted {
+		if c.counted[p.ID] {
+			return
+		}
+		c.counted[p.ID] = true
 	}
 	for _, t := range []*turns{&r.turns, &c.app} {
 		t.size++

@@ -155,3 +155,21 @@ func TestAnExcusedRestartLoopDoesNotHideALaterFailure(t *testing.T) {
 		t.Errorf("a turn begins beside an unhealthy program:\n%s", text)
 	}
 }
+
+// A server has a second record if it took a turn before its agent was known. Three servers then
+// counted as six, and two restarted together.
+func TestAnAdoptedServerCountsOnce(t *testing.T) {
+	f := &Fleet{Secrets: oneSecret(1), Now: time.Unix(1000, 0)}
+	for _, id := range []string{"a", "b", "c"} {
+		p := Program{ID: id, Group: "adopted", Takes: Restart, Adopted: true, Reported: 1000, Outcome: Outcome{Result: Passed}}
+		f.Programs = append(f.Programs, p, p)
+	}
+	asking := &Program{ID: "b", Group: "adopted", Takes: Restart}
+	if reason := f.Obstacle(asking); reason != "" {
+		t.Errorf("while no server restarts, the first %s", reason)
+	}
+	f.Programs[0].Step = Updating
+	if reason := f.Obstacle(asking); reason != waitsForTurn {
+		t.Errorf("while one of three servers restarts, the obstacle of the next is %q", reason)
+	}
+}
