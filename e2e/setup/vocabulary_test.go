@@ -146,11 +146,12 @@ func TestVocabularyFindsInternalTerms(t *testing.T) {
 	t.Parallel()
 	v := newVocabulary(t)
 	for text, want := range map[string]string{
-		"web/shop (dev): stopped the schedules of DB_PASSWORD.": "",
-		`no policy allows read on "secret/data/web/shop"`:       `policy secret/data/web/shop"`,
-		"the role team.web.dev.viewer":                          "team.web.dev.viewer",
-		"the service has two tombstones":                        "tombstones",
-		"the root key":                                          "root key",
+		"web/shop (dev): stopped the schedules of DB_PASSWORD.":  "",
+		"Found 3 secrets in 6 files. Suppressed: allowlist (1).": "",
+		`no policy allows read on "secret/data/web/shop"`:        `policy secret/data/web/shop"`,
+		"the role team.web.dev.viewer":                           "team.web.dev.viewer",
+		"the service has two tombstones":                         "tombstones",
+		"the root key":                                           "root key",
 	} {
 		got := slices.Sorted(slices.Values(v.unknown(text)))
 		if strings.Join(got, " ") != want {
