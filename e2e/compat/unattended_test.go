@@ -33,7 +33,7 @@ func TestUnattendedCommandsOfTheRelease(t *testing.T) {
 			t.Parallel()
 			at := newTerminal(t, today, today)
 			at.shell, at.env = scriptOnPseudoTerminal, slices.Concat(at.env, ci, []string{"TERM=xterm"})
-			at.runAll(readCommands(t), nil)
+			at.runAll(readCommands(t), newest().corrections(t))
 		})
 	}
 }
