@@ -3,6 +3,8 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -78,6 +80,29 @@ func TestTransfer(t *testing.T) {
 			t.Errorf("transfer to anybody: %s, %v", got, err)
 		}
 		c.Write(put("x", "1"))
+	})
+}
+
+// A node that knew its successor and still took writes failed them, and saw no reason to retry.
+func TestNodeThatKnowsItsSuccessorTakesNoWrites(t *testing.T) {
+	testsize.Heavy(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		resume := make(chan struct{})
+		holdEndOfTerm := func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.MessageKey && a.Value.String() == "no longer the leader" {
+				<-resume
+			}
+			return a
+		}
+		c := clustertest.New(t, 3, func(cfg *cluster.Config) {
+			cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: holdEndOfTerm}))
+		})
+		defer close(resume)
+		former := c.Leader()
+		if successor, err := former.Transfer(t.Context(), ""); err != nil || former.IsLeader() {
+			t.Errorf("after the transfer to %q (%v), IsLeader of the former leader is %t", successor, err, former.IsLeader())
+		}
 	})
 }
 

@@ -293,7 +293,10 @@ func (n *Node) Leader() string {
 
 // IsLeader reports whether this node leads and takes writes, as far as it knows. Its state has all
 // that earlier leaders have acknowledged then, and Now is the time of its term.
-func (n *Node) IsLeader() bool { return n.leadership.Load() != nil && !n.stalled() }
+func (n *Node) IsLeader() bool {
+	t := n.leadership.Load() // it outlasts the term for a moment
+	return t != nil && t.stands() && !n.stalled()
+}
 
 // Term is the newest term this node knows.
 func (n *Node) Term() uint64 { return n.store.Term() }
