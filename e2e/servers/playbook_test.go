@@ -87,7 +87,8 @@ func TestPlaybookAndTurns(t *testing.T) {
 	for _, round := range rounds {
 		fewest = min(fewest, strings.Count(round, "200"))
 	}
-	if fewest != len(servers)-1 {
-		t.Errorf("at the worst moment, %d of %d servers answered, want all but one: %q", fewest, len(servers), rounds)
+	// With the admin's, there are six servers, and a fifth of them is rounded up to two.
+	if down := len(servers) - fewest; down != 1 && down != 2 {
+		t.Errorf("at the worst moment, %d of %d servers answered, want all but one or two: %q", fewest, len(servers), rounds)
 	}
 }
