@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/e2e/harness/kube"
 	"github.com/conclave-secrets/conclave/internal/testsupport/testguide"
+	"github.com/conclave-secrets/conclave/internal/testsupport/testwait"
 )
 
 const (
@@ -212,7 +213,13 @@ func (s site) rotation() {
 		x.Fatalf("the Job is locked out: %v", err)
 	}
 	x.kubectl("delete -n web-prod job/report")
-	x.await("version 2 was rejected", "conclave "+x.env("inspect DATABASE_URL")) // by the way back
+	// The way back waits 6 minutes for the deleted Job, which may be restarting.
+	testwait.Within(x, 12*time.Minute, func() error {
+		if out := x.conclave(x.env("inspect DATABASE_URL")); !strings.Contains(out, "version 2 was rejected") {
+			return fmt.Errorf("the way back has not ended:\n%s", out)
+		}
+		return nil
+	})
 	if _, err := x.database.Query("shop", first, "SELECT 1"); err == nil {
 		x.Error("the former password still works")
 	}
