@@ -215,6 +215,12 @@ func (u *Unsealer) sealSoon() {
 func (u *Unsealer) Seal() {
 	u.turning.Lock()
 	defer u.turning.Unlock()
+	defer func() {
+		select {
+		case <-u.sealNow: // it was for these keys, and must not undo the next unseal
+		default:
+		}
+	}()
 	if ceremony := u.ceremony.Swap(nil); ceremony != nil {
 		ceremony.Reset()
 	}
