@@ -76,11 +76,14 @@ func (h *Host) writeRecord(ctx context.Context) error {
 	return nil
 }
 
-// failedRestart describes a server that failed with the current version, or returns "".
-func (s *secret) failedRestart() string {
+// failedRestart describes a server that failed with the current version, or returns "". A server
+// that has since got a new version of another changed secret will try again.
+func (s *secret) failedRestart(changed []*secret) string {
 	for _, x := range s.records {
 		hasFailed := x.Holding || x.Result == string(client.TurnAlreadyFailing) && s.account != nil
-		if hasFailed && !x.Restarting && !x.Finished.AsTime().Before(s.created) {
+		isNewer := func(c *secret) bool { return c.recordOf(x.Id) != nil && x.Finished.AsTime().Before(c.created) }
+		isOutdated := isNewer(s) || slices.ContainsFunc(changed, isNewer)
+		if hasFailed && !x.Restarting && !isOutdated {
 			return x.Host + ": " + cmp.Or(x.Detail, "the restart failed")
 		}
 	}

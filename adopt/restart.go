@@ -126,7 +126,11 @@ func (h *Host) ApplyFiles(ctx context.Context) error {
 		}
 		a := h.applied()
 		err := h.applyOnce(ctx, a, t)
-		if (t.granted || a.Unreported) && h.isSuperseded(ctx, t, a.Rejected) {
+		failed := a.Rejected
+		if failed == nil && t.granted && a.Failure != "" {
+			failed = a.Current
+		}
+		if (t.granted || a.Unreported) && h.isSuperseded(ctx, t, failed) {
 			err = errSuperseded
 		} else {
 			err = cmp.Or(err, h.rehearse(ctx, a, t, err), t.end(ctx, a))
@@ -137,8 +141,8 @@ func (h *Host) ApplyFiles(ctx context.Context) error {
 		if a.Result = ""; err != nil {
 			a.Result = err.Error()
 		}
-		if failed := h.saveApplied(a); failed != nil {
-			return failed
+		if err := h.saveApplied(a); err != nil {
+			return err
 		}
 		awaitsAgent := errors.Is(err, errUnfinished) || errors.Is(err, errSuperseded)
 		waits := errors.Is(err, errBusy) && time.Since(began) < maxQueueTime || awaitsAgent && time.Since(began) < h.Wait
@@ -148,16 +152,16 @@ func (h *Host) ApplyFiles(ctx context.Context) error {
 	}
 }
 
-// isSuperseded reports whether the cluster has other values than the rejected files. Their failure
+// isSuperseded reports whether the cluster has other values than the failed files. Their failure
 // must not be reported then, because the cluster attributes a result to the current versions.
-func (h *Host) isSuperseded(ctx context.Context, t *turn, rejected fileSet) bool {
-	if rejected == nil {
+func (h *Host) isSuperseded(ctx context.Context, t *turn, failed fileSet) bool {
+	if failed == nil {
 		return false
 	}
 	secrets, err := t.readSecrets(ctx)
 	return err == nil && slices.ContainsFunc(h.journal.Files, func(f *file) bool {
 		current, _, err := f.render(secrets)
-		tried, wasTried := rejected[f.output()]
+		tried, wasTried := failed[f.output()]
 		return err == nil && f.Delivered && wasTried && !bytes.Equal(current, tried)
 	})
 }

@@ -112,7 +112,7 @@ func (x *Rotation) rotate(ctx context.Context, s *secret) (err error) {
 func (x *Rotation) finish(ctx context.Context, s *secret, left []string) error {
 	h := x.host
 	var arrival Report
-	h.awaitAgents(ctx, s, &arrival)
+	h.awaitAgents(ctx, s, &arrival, x.secrets...)
 	rotated := s.version
 	err := h.revokeHere(ctx, s)
 	if err != nil && h.refresh(ctx, s) == nil && s.version > rotated { // the previous password is back

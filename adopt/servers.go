@@ -222,11 +222,11 @@ func (h *Host) awaitOwnAgent(ctx context.Context, until time.Time) {
 	}
 }
 
-func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
+func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report, changed ...*secret) {
 	var err error
 	for before := "-"; ctx.Err() == nil; { // servers restart in turn, so each result extends the wait
 		err = await(ctx, h.Wait, func() error {
-			if err := h.readRecords(ctx, s); err != nil || s.failedRestart() != "" {
+			if err := h.readRecords(ctx, s); err != nil || s.failedRestart(changed) != "" {
 				return err
 			}
 			return h.confirmed(ctx, s)
@@ -238,7 +238,7 @@ func (h *Host) awaitAgents(ctx context.Context, s *secret, r *Report) {
 		}
 		break
 	}
-	if failure := s.failedRestart(); failure != "" {
+	if failure := s.failedRestart(changed); failure != "" {
 		r.remains("%s. Version %d of %s has passed the check on %d of %d servers; store another value, or use `conclave kv rollback`, because a reboot can install this one.", failure, s.version, s.name(), len(s.restarted()), len(s.servers()))
 	} else if err = cmp.Or(err, ctx.Err()); err != nil {
 		r.remains("%s: %v.", s.name(), err)
