@@ -269,7 +269,7 @@ func (x *trial) save() error {
 		if err == nil || slices.Contains(in.Follow, key) || slices.Contains(in.Unrelated, key) {
 			x.t.Fatalf("%s is undecided after %v: %v", key, in, err)
 		}
-		if _, name, _ := strings.Cut(key, ":"); x.unrelated[name] {
+		if _, name, _ := strings.Cut(key, ":"); x.unrelated[name] || x.values[name] == "{database}" {
 			in.Unrelated = append(in.Unrelated, key)
 		} else {
 			in.Follow = append(in.Follow, key)
