@@ -86,6 +86,22 @@ func TestALeakDoesNotWaitForTheSetup(t *testing.T) {
 	})
 }
 
+// The report of a leak was rejected if a worker took a step after its preview.
+func TestAStepOfTheWorkerKeepsAPreviewValid(t *testing.T) {
+	t.Parallel()
+	withSchedule(t, "in place", func(s *scheduled) {
+		m := &model{scheduled: s}
+		s.Write("sys/variables/web/shop/prod", `{"set": [{"name": "URL", "value": %q}]}`, "mysql://shop:"+"first-password@db.example/shop")
+		s.Write(modelSchedule+"/schedule", `{"rotator": "database", "worker": "web/rotator"}`)
+		s.Write(modelSchedule, "{}")
+		s.pass(0)
+		step := s.claimURL("create")
+		preview := s.Write(modelSchedule, `{"compromised": true, "dry_run": true}`)
+		m.expect(s.report(step, new(stepReport)), "<nil>")
+		m.expect(s.Write(modelSchedule, `{"compromised": true, "basis": %q}`, preview["basis"]), "step:set", "no grace period", "already in progress")
+	})
+}
+
 // A second schedule took the passwords of the first for lost ones, and its SQL reset them.
 func TestOnlyAScheduleThatHasPassedACheckResetsPasswords(t *testing.T) {
 	t.Parallel()

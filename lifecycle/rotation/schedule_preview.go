@@ -48,7 +48,6 @@ func (t *secretTx) previewSchedule(how Start, before *conclavev1.RotationSchedul
 	p.say(s.Worker != "" && !usesTokens, "The workers are the programs of %s with the identity %s.", s.Worker, cmp.Or(s.Identity, "default"))
 	p.say(t.r.Compromised, "The value has leaked, so it gets no grace period: all programs restart at once, and their logins fail until then.")
 	p.say(how.OnlySave && t.Compromised != nil && t.r.Id == "", "The value has leaked, and saving does not replace it; run '%s' next.", Command(s))
-	p.say(t.r.Id != "" && t.r.Step != stepCreate, "A rotation is already in progress, and continues.")
 	p.say(how.OnlySave && t.r.Id == "" && t.r.Next != 0, "The value is already due, so the first rotation begins in %s.", span.String(firstRotationDelay))
 	p.say(t.rule.MaxAgeSeconds < s.EverySeconds, "An operator's policy shortens the period to %s.", span.String(seconds(t.rule.MaxAgeSeconds)))
 	blocker, _ := t.programBlocker() // a damaged record must not prevent a requested rotation

@@ -127,11 +127,15 @@ func (s *Store) SaveSchedule(ctx context.Context, call *engine.Call, settings *c
 		preview = append(preview, warning)
 	}
 	out, err := s.ScheduleStatus(call)
-	if err == nil {
-		out.Undecided = undecided
-		out.Preview, out.Basis = preview, fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, t.Path, t.Version, preview)))
+	if err != nil {
+		return nil, err
 	}
-	return out, err
+	out.Undecided = undecided
+	out.Preview, out.Basis = preview, fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, t.Path, t.Version, preview)))
+	if t.r.Id != "" && t.r.Step != stepCreate { // not in the basis, because a worker can take a step at any time
+		out.Preview = append(out.Preview, "A rotation is already in progress, and continues.")
+	}
+	return out, nil
 }
 
 // recordFor returns a new record for another field, because a proof applies to one.
