@@ -46,6 +46,18 @@ func TestEachVariableHasItsOwnAge(t *testing.T) {
 	s.expect(s.statuses(dev), "<KEY credential overdue>")
 }
 
+// The explanation failed, because the inventory still listed the version as readable.
+func TestAnOverdueSecretIsExplainedAfterItsTimedDeletion(t *testing.T) {
+	s := newService(t)
+	s.Write("sys/rotation/policies/shared", `{"path": "secret/web/shared/*", "max_age": "1d"}`)
+	s.Write("secret/metadata/web/shared/key", `{"delete_version_after": "100h"}`)
+	s.Write("secret/data/web/shared/key", `{"data": {"password": %q}}`, firstKey)
+	s.Advance(99 * time.Hour)
+	s.expect(s.Op(engine.Read, "sys/rotation/why/secret/web/shared/key", ""), "overdue_variables:[password]")
+	s.Advance(2 * time.Hour)
+	s.expect(s.Op(engine.Read, "sys/rotation/why/secret/web/shared/key", ""), "policy:shared", "!overdue_variables:[password]")
+}
+
 // The mark ignored these values, and so disappeared while the service still received them.
 func TestMarkCoversCredentialsThatResembleSettings(t *testing.T) {
 	s := newService(t)

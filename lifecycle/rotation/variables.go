@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/credential/variables"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/fault"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
@@ -96,7 +97,9 @@ func (x *secret) overdueVariables(q *variables.Query) (names []string, err error
 		return nil, nil
 	}
 	s, err := q.Open(p, 0)
-	if err != nil || s.Info == nil { // raw bytes have no fields
+	if fault.Is(err, fault.NotFound) { // x.Deleted lags behind a timed deletion
+		return nil, nil
+	} else if err != nil || s.Info == nil { // raw bytes have no fields
 		return nil, err
 	}
 	ages := Ages{Query: q}
