@@ -113,6 +113,8 @@ type chains struct {
 	random *rand.Rand
 	prefix string
 	links  []*link
+	// selected is the subject of the order, or nil. It admits no login.
+	selected *link
 	// These have a connection to each node.
 	anonymous, operators []*client.Client
 }
@@ -320,7 +322,8 @@ func (c *chains) extend(l *link) {
 	case n == 0 && len(c.ofKind(userLink)) < maxUsers:
 		c.addLogin(c.addUser(l))
 	case n == 1:
-		c.addLogin(c.addSecretID(pick(c, c.ofKind(roleLink)), l))
+		roles := c.where(func(role *link) bool { return role.is(roleLink) && role != c.selected })
+		c.addLogin(c.addSecretID(pick(c, roles), l))
 	case n == 2:
 		c.addCertificate(l)
 	case n < 5 || l.is(batchLink):

@@ -162,6 +162,7 @@ var revocation = regexp.MustCompile(`run 'conclave (.*)'`)
 func (c *chains) order(selected *link, selector string, actions ...string) {
 	said := c.propose(selector, actions...)
 	c.approve(said)
+	c.selected = selected
 	residual := c.status(said.Id)
 	named := c.where(func(l *link) bool {
 		return slices.ContainsFunc(residual, func(t *conclavev1.OrderTarget) bool { return t.Id == l.id })
