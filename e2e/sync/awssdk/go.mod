@@ -3,12 +3,12 @@ module github.com/conclave-secrets/conclave/e2e/sync/awssdk
 go 1.27.0
 
 require (
-	github.com/aws/aws-sdk-go-v2 v1.52.1
-	github.com/aws/aws-sdk-go-v2/service/secretsmanager v1.53.6
-	github.com/aws/smithy-go v1.35.0
+	github.com/aws/aws-sdk-go-v2 v1.52.2
+	github.com/aws/aws-sdk-go-v2/service/secretsmanager v1.53.10
+	github.com/aws/smithy-go v1.35.1
 )
 
 require (
-	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.23 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.23 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.27 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.27 // indirect
 )
